@@ -14,6 +14,9 @@ import (
 // This file serves the lookup of package arrival. A record without a timestamp arrived no later than the last write to
 // its segment file, and no later than the first sample of the high watermark that covered it. It counts as older than
 // a time only if one of the two proves that.
+//
+// A leaderRead is the leader's log in one leader epoch (offsets.go). Its span gives the offsets [start, localStart)
+// that are only in object storage, and the tier row, which describes what is stored there.
 
 // fileTimeSlack is how far a modification time may precede the write. Kernels take it from a coarse clock, and some
 // file systems store whole seconds.
@@ -49,7 +52,7 @@ type ArrivalsFunc func(tp id.TopicPartition, topic id.TopicID, age time.Duration
 // OffsetByArrival is like ListOffset for a time, but also finds a record without a timestamp that may have arrived
 // at or after that time. Errors are as for ListOffset, and those of ctx.
 func (m *Manager) OffsetByArrival(ctx context.Context, q ArrivalLookup, sampled ArrivalsFunc) (TimedOffset, arrival.Precision, error) {
-	s, err := m.leader(q.Topic, q.Partition, q.Epoch)
+	s, err := m.beginLeaderRead(q.Topic, q.Partition, q.Epoch)
 	if err != nil {
 		return noOffset, arrival.Precision{}, err
 	}

@@ -15,7 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
-// This file hands the writes for a mirror that forwards to package mirror, which sends them to the source.
+// A mirror copies a topic from a source cluster. If it forwards, producers may write here, and package mirror sends
+// their records to the source. This file hands it those writes, and waits for their results. A promotion ends the
+// mirroring, and writes that are still queued then come back to be appended here.
 
 // ForwardStatus is what the leader of a partition knows about the writes that it forwards.
 type ForwardStatus = mirror.ForwardStatus
@@ -73,7 +75,7 @@ func (m *Manager) prepareForward(a *Appending, i int, r *replica.Replica, item *
 			return fmt.Errorf("%w: %s: a transactional batch requires a transactional ID", ErrTransactionState, r)
 		}
 		if b.ProducerID() >= 0 { // the source orders this producer's batches, and the log may never see its first
-			m.first.refused.remove(producerOf(item, b))
+			m.firstBatches.refused.remove(producerOf(item, b))
 		}
 		b.Assign(0, -1)
 		split = append(split, b)

@@ -37,7 +37,7 @@ func (m *Manager) housekeep(ctx context.Context) {
 				m.work.delete(d)
 				m.work.wake()
 			}
-			for _, tp := range m.deleter.Undeleted() { // reassigned replicas whose logs could not be deleted
+			for _, tp := range m.deleter.FailedReassigned() {
 				m.work.partition(tp)
 				m.work.wake()
 			}

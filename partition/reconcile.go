@@ -12,9 +12,12 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// reconcile starts the tasks that make the replicas match the metadata. It waits for none of them and
-// does no I/O, so a hung disk or a busy log delays only the tasks that need it.
-// workqueue.go describes the tasks.
+// reconcile starts the tasks that make the replicas match the metadata. It waits for none of them and does no I/O,
+// so a hung disk or a busy log delays only the tasks that need it.
+//
+// Each time it wakes, it takes the batch of queued work (workqueue.go). It then starts the deletion of deleted
+// topics, the updates of the affected partitions, and a scan for directories that the metadata does not know.
+// task.Schedule holds back a task that conflicts with a running one.
 func (m *Manager) reconcile(ctx context.Context) {
 	tasks := task.NewSchedule[maintenance.DeletedTopic]()
 	var nextScan scanScope
@@ -140,7 +143,7 @@ func (m *Manager) affected(v *state.View, b *batch) []id.TopicPartition {
 // rolledBack reports whether logs opened now come from a restored data directory. Logs opened after
 // startup never do.
 func (m *Manager) rolledBack() bool {
-	return !task.Closed(m.ready) && m.restored()
+	return !task.Closed(m.ready) && m.dirRolledBack()
 }
 
 // MoveReplica moves a replica to the log directory dir, named as in DiskInfo. Errors:

@@ -83,7 +83,7 @@ func (l *Log) describe(v *version) ([]byte, error) {
 // newDescription is describe without the encoding. The writer lock is held.
 func newDescription(l *Log, v *version) (*description, error) {
 	switch {
-	case slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.kept != nil }):
+	case slices.ContainsFunc(v.sealed, func(s *segment) bool { return s.unwrittenAborts != nil }):
 		return nil, nil // a .txnindex file is unwritten because the disk was full
 	case len(v.skipped) > 0:
 		return nil, nil // only Open reports skipped corruption

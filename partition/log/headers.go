@@ -11,6 +11,9 @@ import (
 // Producer state, transaction indexes, epochs and timestamps are derived from batch headers. The walks in
 // this file are the only ones that pass corruption, and they never do so silently.
 //
+// A scanEnd is a place in a segment: a byte position, the offset expected there, and any error that stopped a scan.
+// seek walks headers only (index.go), whereas scan also verifies checksums (scan.go).
+//
 // Invariant: each batch in the requested range is either visited or inside corruption that was passed to skip.
 
 // skipFunc receives corruption before a walk continues behind it. An error ends the walk.

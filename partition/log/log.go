@@ -11,6 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/journal"
 )
 
+// A log's segments, offsets and epochs are published as an immutable version (version.go), so readers need no lock.
+// A change copies the current version under segments.writer, the writer lock. version.gen rises when records are
+// removed or replaced. The checkpoint file has the log start offset and the recovery point, above which Open scans
+// the segments.
+
 // Log is an open partition log. It is safe for concurrent use.
 //
 // Its own methods append, read, sync, truncate and close. Every other job has a type of its own, which a method of

@@ -23,6 +23,10 @@ import (
 //     (openstate.go).
 //  5. Write the epoch file and the checkpoint file, if the next Open needs them.
 //
+// The result is a version, the immutable state of the log that readers see (version.go). A start mark is a file
+// whose name records a new log start offset when the disk is full (startmark.go). A skip records corrupt batches
+// that were passed over while state was derived from the log (skipped.go).
+//
 // Invariants:
 //   - Every record of the opened log is durable.
 //   - Lost segments never raise a log start offset that is known, because followers would delete their copies.

@@ -12,6 +12,10 @@ import (
 // This file is the part of Open that restores what is derived from the batches: the skips, the leader epochs, the
 // producer state and the transaction indexes. It uses their files where those are valid, and the scan of the
 // segments (onepass.go) for the rest. Batch headers are read again only if neither suffices.
+//
+// A skip records corrupt batches that were passed over while that state was derived (skipped.go). o.v is the log
+// that is being recovered, and o.cp its checkpoint file. The type unstable tracks the transactions that hold back
+// the last stable offset (transactions.go).
 
 // loadSkipped adopts the skips of earlier runs whose corruption is still there. If some was repaired, for
 // example with a copy of the segment, the recovery derives the state behind it again.
@@ -188,7 +192,7 @@ func (o *opener) scanGivesProducers() bool {
 // once retention deletes their segments.
 func (o *opener) snapshotRolls() error {
 	for _, sealed := range o.v.sealed {
-		if len(o.report.Damaged) > 0 || sealed.kept != nil { // a snapshot vouches for everything before it
+		if len(o.report.Damaged) > 0 || sealed.unwrittenAborts != nil { // a snapshot vouches for everything before it
 			return nil
 		}
 		if sealed.next <= o.cp.recovery {

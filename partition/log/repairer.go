@@ -122,7 +122,7 @@ func (re *Repairer) repairTxnIndex(s *segment, found []aborted) (wrote bool, err
 	rebuilt := *s
 	changed := *v
 	rebuilt.aborted = len(found)
-	rebuilt.kept = nil
+	rebuilt.unwrittenAborts = nil
 	changed.gen++
 	changed.sealed = slices.Clone(v.sealed)
 	changed.sealed[i] = &rebuilt

@@ -12,6 +12,11 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// In this file, v is one immutable state of the log (version.go). The type producers has each producer's sequences
+// and open transaction, and unstable tracks the transactions that hold back the last stable offset
+// (transactions.go). Compaction may have removed the markers below deletesCompleteFrom, so a replay that begins
+// below it could leave a transaction open.
+
 // replayer derives producers and transactions from a snapshot and the headers of later batches. A recovery, a
 // truncation and a repair restore the log's producer state and transaction indexes with it. A backup and the plan
 // of a repair derive the state at an earlier offset.
@@ -164,7 +169,7 @@ func (rp *replayer) loadAborted(v *version, from id.Offset, found []aborted) err
 	for i, s := range v.sealed {
 		list := part(i, s.base, s.next)
 		s.aborted = len(list)
-		s.kept = nil
+		s.unwrittenAborts = nil
 		if good[i] && slices.Equal(list, files[i]) {
 			continue
 		}
@@ -173,7 +178,7 @@ func (rp *replayer) loadAborted(v *version, from id.Offset, found []aborted) err
 			return err
 		}
 		if err != nil { // the disk is full, so the entries stay in memory
-			s.kept = list
+			s.unwrittenAborts = list
 		}
 	}
 	v.active.aborted = part(len(v.sealed), v.active.base, All)

@@ -15,6 +15,9 @@ import (
 // A roll makes a segment's indexes, the epochs, the producer state and the checkpoint durable, which
 // takes about ten syncs. With Config.BackgroundRolls an append only writes these files, and a
 // goroutine syncs them. Until the checkpoint is durable, recovery rebuilds them from the segment.
+//
+// The checkpoint file has the recovery point, above which Open scans the segments. A roll ends by publishing a new
+// version, the immutable state of the log that readers see (version.go).
 
 // maxUnfinishedRolls bounds the segments that recovery must scan. The next roll waits for them.
 const maxUnfinishedRolls = 16

@@ -111,9 +111,9 @@ func (p *verifiedRanges) beforeCheck(f vfs.File) {
 	}
 }
 
-// inMemory reports whether a range, which includes its readahead, is in the page cache. If not, it marks the
-// whole file unverified.
-func (p *verifiedRanges) inMemory(fd int, from, to, size int64) bool {
+// confirmCached reports whether a range, which includes its readahead, is in the page cache. If not, it marks
+// the whole file unverified.
+func (p *verifiedRanges) confirmCached(fd int, from, to, size int64) bool {
 	if platform.InMemory(fd, from, to) {
 		return true
 	}
@@ -208,7 +208,7 @@ func (l *Log) Stretch(f Fetch) *Stretch {
 		stretches.Add(-1)
 		return nil
 	}
-	cached := r.verified.inMemory(s.FD, at.pos, min(to+readAhead, inFile), r.size)
+	cached := r.verified.confirmCached(s.FD, at.pos, min(to+readAhead, inFile), r.size)
 	if !cached || l.segments.current.Load().gen != v.gen { // evicted or rewritten meanwhile
 		s.Close()
 		return nil

@@ -20,6 +20,10 @@ import (
 //   - Nothing derived from the removed records outlives the call: epochs, producer snapshots, aborted
 //     transactions, or the offset up to which the log counts as compacted.
 //   - An I/O error fails the log, because its files may then differ from the version.
+//
+// A version is the immutable state of the log that readers see (version.go). The checkpoint file has the log start
+// offset and the recovery point, above which Open scans. A skip records corrupt batches that were passed over while
+// state was derived from the log (skipped.go).
 
 // errStop ends a scan that has seen enough.
 var errStop = errors.New("stop")

@@ -134,8 +134,8 @@ func (d logFiles) indexedAborts(v *version, from, upTo id.Offset) (out []aborted
 		if s.aborted == 0 {
 			continue
 		}
-		if s.kept != nil {
-			for _, a := range s.kept {
+		if s.unwrittenAborts != nil {
+			for _, a := range s.unwrittenAborts {
 				if !add(a) {
 					return out, nil
 				}
@@ -196,8 +196,8 @@ func (d logFiles) abortedInFile(s *segment, from id.Offset, add func(aborted) bo
 
 // abortedOf are the entries of a sealed segment.
 func (d logFiles) abortedOf(s *segment) ([]aborted, error) {
-	if s.aborted == 0 || s.kept != nil {
-		return s.kept, nil
+	if s.aborted == 0 || s.unwrittenAborts != nil {
+		return s.unwrittenAborts, nil
 	}
 	return readAborted(d.fs, d.dir, s.base)
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// The journal stores copies of appends, called entries, in checksummed frames. The entries of one segment are its
+// run, and after a crash Replay writes each run back to its segment (replay.go). This file handles a replay that
+// cannot read a frame.
+
 // HeldPartitions keeps the entries of partitions that wait for an unreadable block of the journal. The links are its
 // only state. It takes no lock, because only Replay and the opener of a partition touch those.
 //

@@ -33,7 +33,7 @@ func (j *Journal) restore(runs []*run) error {
 	runs = j.needingRestore(runs) // a concurrent call may have restored some
 	// This may write to the segments: it retries the failed step of each run, up to the first run that is
 	// untried or whose step succeeds. If there is none, each run keeps a failure, which is returned below.
-	worthAPass := slices.ContainsFunc(runs, j.mayBeWritable)
+	worthAPass := slices.ContainsFunc(runs, j.retryFailedStep)
 	if worthAPass {
 		err := j.restoreAll()
 		if err != nil {
@@ -47,11 +47,12 @@ func (j *Journal) restore(runs []*run) error {
 	return first
 }
 
-// mayBeWritable repeats the step at which the run's last restore failed, if there is one. A segment
+// retryFailedStep repeats the step at which the run's last restore failed, if there is one. A segment
 // that stays unwritable thus does not cost a pass over the journal whenever its log is opened.
 //
 // It writes and syncs that step, and replaces r.failure with the result. Success makes the run untried again.
-func (j *Journal) mayBeWritable(r *run) bool {
+// It reports whether the run is now without a failure.
+func (j *Journal) retryFailedStep(r *run) bool {
 	if r.failure.err == nil {
 		return true
 	}

@@ -13,6 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
+// The journal stores copies of appends, called entries, and those of one segment are its run. After a crash or a
+// failed sync, a restore writes each run back to its segment (restore.go), unless a revocation has cancelled it.
+// This file handles the entries that do not fit their segment.
+
 // UnappliedEntries keeps and retries the entries that a restore could not apply. It is safe for concurrent use, if
 // only the opener or writer of a log names its partition.
 //

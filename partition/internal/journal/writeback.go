@@ -10,6 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// A rotation switches the journal to its other file, and flushes (syncs) the segments that have appends in the full
+// one, so that this can be reused (rotation.go). A run is the journal's copies of one segment's appends.
+
 // Writeback paces the flushes of segments. It reads the runs under Journal.mu, which it never holds during a flush.
 //
 // A commit queues behind whatever the disk is already writing. Flushing a whole journal file's

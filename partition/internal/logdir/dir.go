@@ -19,6 +19,10 @@ import (
 // A failed log directory takes only its own replicas offline; they give up leadership and leave
 // their ISRs. A replica's directory is found by searching, and the EndCheckpoint distinguishes a
 // missing replica from a new one.
+//
+// Each directory has a commit journal, which makes appends to many logs durable with one sync, and is replayed into
+// the segments after a crash (journal.go). A description is the saved state of a log, from which it opens without a
+// scan. The volume is the directory's whole file system, which one syncfs makes durable.
 
 // Dir is one log directory.
 //
@@ -55,15 +59,15 @@ type Dir struct {
 	deleteFailed atomic.Bool
 	deleting     sync.Mutex // held while files are removed
 
-	lost  atomic.Pointer[lostDisk]
-	check atomic.Bool // a write test is due, because a replica failed
+	lost     atomic.Pointer[lostDisk]
+	probeDue atomic.Bool // a write test is due, because a replica failed
 
 	hung  atomic.Bool // see Hung
 	waits waits       // see Overloaded
 
-	full  atomic.Pointer[fullDisk] // nil: records are taken
-	left  atomic.Int64             // bytes to admit before free space is checked again
-	short time.Duration            // Boot time at which space was last short; only Check uses it
+	full           atomic.Pointer[fullDisk] // nil: records are taken
+	admitAllowance atomic.Int64             // bytes to admit before free space is checked again
+	lastShortAt    time.Duration            // Boot time at which space was last short; only Check uses it
 
 	refusesUntil atomic.Int64 // Boot time until which a replica may be rejecting writes
 }
@@ -193,7 +197,7 @@ func (d *Dir) checkHealth(now time.Duration) {
 		d.env.Log.Info("log directory is back online", slog.String("directory", d.Path))
 		d.lost.Store(nil)
 		d.events.Online(d)
-	case d.check.Swap(false) || d.usable() != nil: // a replica had an I/O error, or the directory is missing
+	case d.probeDue.Swap(false) || d.usable() != nil: // a replica had an I/O error, or the directory is missing
 		if err := d.probeWrite(); err != nil && !IsFull(err) {
 			d.takeOffline(err, false)
 		}
@@ -285,7 +289,7 @@ func (d *Dir) Hung() bool { return d.hung.Load() }
 func (d *Dir) SetHung(hung bool) { d.hung.Store(hung) }
 
 // Suspect schedules a write test, because one of the directory's replicas had an I/O error.
-func (d *Dir) Suspect() { d.check.Store(true) }
+func (d *Dir) Suspect() { d.probeDue.Store(true) }
 
 // WriteRejected records a failed write that left its log intact. first says that the replica could write until now.
 func (d *Dir) WriteRejected(first bool) {

@@ -124,7 +124,7 @@ func (s *Set) Place(tp id.TopicPartition, topic id.TopicID, conf log.Config, req
 			continue
 		}
 		if _, err := s.env.FS.Stat(dir); !errors.Is(err, vfs.ErrNotExist) {
-			named = d // claimDir finds out whose it is
+			named = d // opening the replica finds out whose it is
 			if got, err := log.ReadMetadata(s.env.FS, dir); err == nil && got == topic {
 				have = append(have, d)
 			}

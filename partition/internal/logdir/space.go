@@ -65,7 +65,7 @@ func (d *Dir) Fits(bytes int64) error {
 // Admit returns nil if n bytes of records may be written now. It deducts them from an allowance, checks the
 // free space when that is used up, and marks the disk full if the reserve is reached.
 func (d *Dir) Admit(n int) error {
-	if d.Full() == nil && d.left.Add(-int64(n)) < 0 {
+	if d.Full() == nil && d.admitAllowance.Add(-int64(n)) < 0 {
 		if why := d.checkReserve(0); why != nil {
 			d.MarkFull(why)
 		}
@@ -104,11 +104,11 @@ const spaceCheckBytes = 1 << 20
 func (d *Dir) checkReserve(more int64) error {
 	total, usable := d.env.Disk(d.Path)
 	if total <= 0 || usable < 0 {
-		d.left.Store(math.MaxInt64)
+		d.admitAllowance.Store(math.MaxInt64)
 		return nil
 	}
 	kept := reserveFor(total)
-	d.left.Store((usable - kept) / 2) // others write there too
+	d.admitAllowance.Store((usable - kept) / 2) // others write there too
 	if usable < kept*(1+more) {
 		return fmt.Errorf("%w: %d MiB are free in %s, and %d MiB are reserved for metadata",
 			errcode.ErrStorage, usable>>20, d.Path, kept>>20)
@@ -144,12 +144,12 @@ func (d *Dir) checkSpace(now time.Duration) {
 		}
 		return
 	}
-	d.short = max(d.short, full.at)
+	d.lastShortAt = max(d.lastShortAt, full.at)
 	// Twice the reserve must be free, so that the disk does not alternate between the two states.
 	if d.checkReserve(1) != nil || d.probeWrite() != nil {
-		d.short = now
+		d.lastShortAt = now
 	}
-	if now-d.short >= d.env.RetryFailed {
+	if now-d.lastShortAt >= d.env.RetryFailed {
 		d.env.Log.Info("disk space is available again; accepting writes", slog.String("directory", d.Path))
 		d.full.Store(nil)
 		d.events.SpaceChanged()

@@ -26,18 +26,22 @@ import (
 // A deletion first discards a directory, which is a rename, and removes its files in the background. The log of
 // a deleted topic is identified by its topic ID. That of an unassigned replica is deleted only if the metadata
 // shows that other brokers have its committed records.
+//
+// During a deleted topic's delete delay its logs are kept under another name, so that it can be undeleted
+// (delay.go). A directory that may have the only copy of records is only reported. formerLogs asks the leader about
+// such a log, and leaves it out of the reports if the leader has its records.
 type Deleter struct {
-	env      *env.Env
-	replicas *replica.Set
-	dirs     *logdir.Set
-	failed   task.Pending[DeletedTopic]
-	former   *formerLogs
+	env          *env.Env
+	replicas     *replica.Set
+	dirs         *logdir.Set
+	failedTopics task.Pending[DeletedTopic]
+	former       *formerLogs
 
 	mu      sync.Mutex // guards the fields below
 	unknown []UnknownDirectory
 	delayed map[id.TopicID]DeletedTopic // the deleted topics whose logs are kept (delay.go)
-	// undeleted has the logs of reassigned replicas whose deletion has failed.
-	undeleted map[id.TopicPartition]reassignedLog
+	// failedReassigned has the logs of reassigned replicas whose deletion has failed.
+	failedReassigned map[id.TopicPartition]reassignedLog
 }
 
 // UnknownDirectory is never deleted.
@@ -52,12 +56,12 @@ type DeletedTopic struct {
 // NewDeleter returns a Deleter with nothing to do.
 func NewDeleter(e *env.Env, replicas *replica.Set, dirs *logdir.Set) *Deleter {
 	return &Deleter{
-		env:       e,
-		replicas:  replicas,
-		dirs:      dirs,
-		former:    newFormerLogs(e),
-		delayed:   map[id.TopicID]DeletedTopic{},
-		undeleted: map[id.TopicPartition]reassignedLog{},
+		env:              e,
+		replicas:         replicas,
+		dirs:             dirs,
+		former:           newFormerLogs(e),
+		delayed:          map[id.TopicID]DeletedTopic{},
+		failedReassigned: map[id.TopicPartition]reassignedLog{},
 	}
 }
 
@@ -75,24 +79,23 @@ func (x *Deleter) DeleteReassigned(r *replica.Replica) {
 	x.deleteReassigned(reassignedLog{r.ID, r.TopicID, r.Dir})
 }
 
-// Undeleted lists the reassigned replicas whose deletion has failed.
-// They have nothing to do with the undelete of a topic.
-func (x *Deleter) Undeleted() []id.TopicPartition {
+// FailedReassigned lists the reassigned replicas whose deletion has failed.
+func (x *Deleter) FailedReassigned() []id.TopicPartition {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return slices.Collect(maps.Keys(x.undeleted))
+	return slices.Collect(maps.Keys(x.failedReassigned))
 }
 
-// TakeRetry removes a partition from Undeleted, and returns the function that repeats its deletion, or nil.
+// TakeRetry removes a partition from FailedReassigned, and returns the function that repeats its deletion, or nil.
 // The caller drops that function if the partition has been assigned back.
 func (x *Deleter) TakeRetry(tp id.TopicPartition) func() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	r, found := x.undeleted[tp]
+	r, found := x.failedReassigned[tp]
 	if !found {
 		return nil
 	}
-	delete(x.undeleted, tp)
+	delete(x.failedReassigned, tp)
 	return func() {
 		if x.mayDeleteUnassigned(x.env.View(), r) {
 			x.deleteReassigned(r)
@@ -104,10 +107,10 @@ func (x *Deleter) TakeRetry(tp id.TopicPartition) func() {
 func (x *Deleter) TakeFailed() []DeletedTopic {
 	for _, d := range x.dirs.All {
 		if d.TakeDeleteFailure() {
-			x.failed.Add(DeletedTopic{}) // any deletion also removes what was discarded earlier
+			x.failedTopics.Add(DeletedTopic{}) // any deletion also removes what was discarded earlier
 		}
 	}
-	return x.failed.Take()
+	return x.failedTopics.Take()
 }
 
 // Unknown lists the directories that the metadata does not know, except the logs of former replicas whose
@@ -175,7 +178,7 @@ func (x *Deleter) deleteReassigned(left ...reassignedLog) {
 			x.env.Log.Error("failed to delete the log of a reassigned replica; will retry",
 				slog.String("directory", dir), slog.Any("error", err))
 			x.mu.Lock()
-			x.undeleted[r.ID] = r
+			x.failedReassigned[r.ID] = r
 			x.mu.Unlock()
 			continue
 		}
@@ -213,11 +216,11 @@ func (x *Deleter) DeleteTopics(deleted []DeletedTopic) {
 	}
 	parallel.Each(x.dirs.All, len(x.dirs.All), func(d *logdir.Dir) {
 		if d.Offline() != nil {
-			x.failed.Add(deleted...)
+			x.failedTopics.Add(deleted...)
 		} else if err := d.DeleteTopics(keep, names); err != nil {
 			x.env.Log.Error("failed to remove the logs of deleted topics; will retry",
 				slog.String("directory", d.Path), slog.Any("error", err))
-			x.failed.Add(deleted...)
+			x.failedTopics.Add(deleted...)
 		}
 	})
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
-// This file decides when an open log gets a new description, which spares a start after a crash from scanning it.
+// A description is a saved copy of a log's segment list, indexes, epochs and producer state, which spares a start
+// after a crash from scanning the log. This file decides when an open log gets a new one.
 // A log's backlog is what that start would have to read without a new one. These numbers affect only the duration
 // of the start.
 //

@@ -10,6 +10,8 @@ import (
 // committed tier row, so that object storage has them. It returns when to check again; a new row counts as a change.
 // It deletes through RaiseLogStart, which raises only the local log start offset, on the followers first. Clients
 // still see the row's start.
+//
+// The tier row (state.Tier) is the range of the partition's offsets that the metadata knows to be in object storage.
 func (j *Jobs) evict(snapshot replica.Snapshot, row *state.Tier, now int64) (next int64, err error) {
 	r, l := snapshot.Replica, snapshot.Log
 	if start := min(row.Start, snapshot.HighWatermark); start > l.LogStart() { // an interrupted deletion

@@ -61,7 +61,7 @@ func NewMover(e *env.Env, replicas *replica.Set, dirs *logdir.Set, reconcile fun
 
 // TakeDestination returns and forgets the directory requested for a replica that does not exist yet, or nil.
 func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
-	w := ms.want(tp)
+	w := ms.moveOf(tp)
 	if w == nil {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (ms *Mover) TakeDestination(tp id.TopicPartition) *logdir.Dir {
 
 // Opened starts a move that was requested after the replica was placed, but before it was open.
 func (ms *Mover) Opened(r *replica.Replica) {
-	if ms.want(r.ID) != nil {
+	if ms.moveOf(r.ID) != nil {
 		ms.kick.Notify()
 	}
 }
@@ -86,8 +86,8 @@ func (ms *Mover) Progress(tp id.TopicPartition) (dir string, bytes int64) {
 	return "", 0
 }
 
-// want returns the move of a replica.
-func (ms *Mover) want(tp id.TopicPartition) *move {
+// moveOf returns the move of a replica, or nil.
+func (ms *Mover) moveOf(tp id.TopicPartition) *move {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	return ms.wanted[tp]
@@ -171,7 +171,7 @@ func (ms *Mover) moveRate() float64 {
 
 // throttleMove waits for the quota of bytes, checking each second for a new rate or cancellation.
 func (ms *Mover) throttleMove(ctx context.Context, tp id.TopicPartition, w *move, bytes int) {
-	for bytes > 0 && ctx.Err() == nil && ms.want(tp) == w {
+	for bytes > 0 && ctx.Err() == nil && ms.moveOf(tp) == w {
 		w.pace.perSecond = ms.moveRate()
 		part := int(min(float64(bytes), w.pace.perSecond))
 		_ = w.pace.wait(ctx, part) // the caller looks at ctx
@@ -200,7 +200,7 @@ func (ms *Mover) copyAhead(ctx context.Context, r *replica.Replica, w *move) (er
 	}()
 	work := func(bytes int) error {
 		ms.throttleMove(ctx, r.ID, w, bytes)
-		if ms.want(r.ID) != w {
+		if ms.moveOf(r.ID) != w {
 			return errMoveOver
 		}
 		return errors.Join(ctx.Err(), w.to.Admit(bytes))

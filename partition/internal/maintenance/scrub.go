@@ -72,7 +72,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 			if wait := interval - time.Duration(now-s.began)*time.Millisecond; wait > 0 && wait <= interval {
 				select {
 				case <-ctx.Done():
-				case <-j.damaged:
+				case <-j.corruptionFound:
 					s.saveProgress()
 				case <-time.After(min(wait, time.Hour)): // a machine may sleep
 				}
@@ -80,7 +80,7 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 			}
 			s.began = now
 		}
-		r := s.notBefore(s.at)
+		r := s.takeNext(s.at)
 		if r == nil {
 			s.at, s.offset = state.TopicIDPartition{}, 0
 			s.saveProgress()
@@ -104,17 +104,17 @@ func (j *Jobs) Scrub(ctx context.Context, dir string, bytesPerSecond int64, inte
 type scrubber struct {
 	scrubbed
 	*Jobs
-	name  string        // of the progress file
-	noted time.Duration // Boot time at which the progress was last saved
-	pace  pace
-	buf   []byte
-	queue []*replica.Replica // the rest of this pass, sorted
+	name    string        // of the progress file
+	savedAt time.Duration // Boot time at which the progress was last saved
+	pace    pace
+	buf     []byte
+	queue   []*replica.Replica // the rest of this pass, sorted
 }
 
 // saveProgress stores where to resume after a restart. That is never past unrepaired corruption,
 // which is recorded nowhere else.
 func (s *scrubber) saveProgress() {
-	s.noted = s.env.Clock.Boot()
+	s.savedAt = s.env.Clock.Boot()
 	next := s.scrubbed
 	for _, r := range s.replicas.Active() {
 		at := r.Status().CorruptFrom
@@ -139,9 +139,9 @@ func (s *scrubber) buffer(size int) []byte {
 	return s.buf[:size]
 }
 
-// notBefore returns the first replica whose key is k or later.
-// It takes that replica off the queue, which it fills when it is empty, and returns nil at the end of the pass.
-func (s *scrubber) notBefore(k state.TopicIDPartition) *replica.Replica {
+// takeNext takes the next replica off the queue, and returns nil at the end of the pass. An empty queue is first
+// filled with the replicas whose key is k or later.
+func (s *scrubber) takeNext(k state.TopicIDPartition) *replica.Replica {
 	if len(s.queue) == 0 {
 		s.queue = slices.DeleteFunc(s.replicas.All(), func(r *replica.Replica) bool { return compareKeys(r.Key(), k) < 0 })
 		slices.SortFunc(s.queue, func(a, b *replica.Replica) int { return compareKeys(a.Key(), b.Key()) })
@@ -198,7 +198,7 @@ func (s *scrubber) read(ctx context.Context, r *replica.Replica) {
 			return
 		}
 		s.offset = next
-		if s.env.Clock.Boot()-s.noted > scrubSaveInterval {
+		if s.env.Clock.Boot()-s.savedAt > scrubSaveInterval {
 			s.saveProgress()
 		}
 		clock.Sleep(ctx, s.env.Pressure.Pause(read, s.env.Clock.Boot()-began)) // commits go first

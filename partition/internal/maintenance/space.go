@@ -17,8 +17,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// Operators choose retention.bytes to protect their disks, and growth lets a replica exceed it. A leader therefore
-// asks the brokers of all replicas how much more growth their disks can hold.
+// Growth is the bytes by which records are larger in format v2 than in their topic's old message format. It does not
+// count towards retention.bytes, so it lets a replica exceed the limit that operators choose to protect their disks.
+// Before a leader grants more (newgrowth.go), it therefore asks the brokers of all replicas how much their disks can
+// hold.
 
 // marginDivisor gives the part of a disk that growth leaves free. It is for indexes, metadata, and the records
 // and grants of one retention check interval.

@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/log"
 )
 
+// A sink (sink.go) fills the copy, the local log of a mirrored partition, from the source cluster. This file keeps a
+// compacted copy from retaining records that the source has deleted.
+
 // gaps tracks offsets that the source compacted away before they were copied. They may have held
 // tombstones or markers for records that the copy has, so an audit compares the two logs.
 //
@@ -86,7 +89,7 @@ func (s *sink) noteGaps(l *log.Log, batches []byte, next, sourceEnd id.Offset) e
 	return nil
 }
 
-func (s *sink) stale() bool {
+func (s *sink) auditFoundStale() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.gaps.stale

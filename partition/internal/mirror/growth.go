@@ -27,6 +27,9 @@ import (
 // Measured growth is proposed as a PartitionGrowth, a span of which the metadata appends only the part beyond its
 // End. The source's is proposed as a KnownGrowth, a whole list, and the metadata then keeps the larger sum from
 // each offset on. Either can thus be repeated without counting twice.
+//
+// A sink (sink.go) copies one partition and measures its growth. The link (link.go) proposes that for all sinks of a
+// mirror.
 
 // growthMeter is what a sink has measured.
 type growthMeter struct {
@@ -34,7 +37,7 @@ type growthMeter struct {
 	unrecorded conversion.Span // the offsets whose growth the metadata lacks, and its bytes
 }
 
-func (s *sink) inheritGrowth(g conversion.Growth) {
+func (s *sink) setSourceGrowth(g conversion.Growth) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sourceGrowth = g
@@ -149,7 +152,7 @@ func (l *link) proposeGrowth(ctx context.Context) error {
 	var items []*statepb.PartitionGrowth
 	var known []*statepb.KnownGrowth
 	proposed := map[*sink]conversion.Span{}
-	for _, s := range l.current() {
+	for _, s := range l.pruneSinks() {
 		r := s.replica
 		snap, err := r.BeginRead(-1)
 		if err != nil {

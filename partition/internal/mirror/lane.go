@@ -16,6 +16,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/task"
 )
 
+// A mirror that forwards sends producers' writes to the source cluster, and acknowledges them once it has copied
+// them back into the local log, the copy (forward.go). This file queues those writes by partition. The partition's
+// sink does the copying, and an outlet sends the requests to one broker of the source.
+//
+// A promotion ends the mirroring, and the remaining writes are then appended here. A hold pauses the sending just
+// before that.
+
 const (
 	// maxForwardingLag is how far the copy may be behind before it stops taking writes, which it could not acknowledge.
 	maxForwardingLag = 3 * time.Second
@@ -59,9 +66,9 @@ type lane struct {
 	problem      error
 	problemAt    time.Time
 
-	limits    formatLimits
-	producers sequences
-	origins   origins
+	limits    formatLimits // the message formats that the source accepts
+	producers sequences    // recognizes the retries of idempotent producers
+	origins   origins      // tells forwarded records from those written directly to the source
 }
 
 func newLane(f *Forwarder, r *replica.Replica) *lane {
@@ -181,6 +188,8 @@ func (l *lane) destination() *outlet {
 	return o
 }
 
+// findOutlet returns the outlet for the partition's leader at the source, or why nothing can be sent. It also notes
+// the source's Produce version in l.limits.
 func (l *lane) findOutlet() (*outlet, error) {
 	s := l.f.sinkOf(l.replica)
 	if s == nil || !l.leads() || !l.forwards() || !s.mayCopy() {

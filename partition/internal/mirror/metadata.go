@@ -27,6 +27,8 @@ type need struct {
 	counters
 }
 
+// mayCopy reports whether the sink (sink.go) should fetch from the source now. It must not while a rewind, which
+// truncates the log to what it shares with the source, is pending (rewind.go).
 func (s *sink) mayCopy() bool {
 	m, ok := s.env.View().Mirror(s.mirror)
 	return ok && s.active(m) && !s.replica.Row().RewindPending && s.replica.Meta.Mirror() == s.mirror

@@ -20,6 +20,13 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// This file sends the writes that a mirror forwards to its source cluster (forward.go), and interprets the
+// responses. Writes wait in a lane, the queue of one partition (lane.go). A request takes one run from each lane,
+// which is one or more writes that are sent as a single batch.
+//
+// The source checks a write's sequence only if the request keeps its producer ID (keepsProducer). Any other write
+// could be stored twice, so it is not sent again after an unknown outcome.
+
 const (
 	// outletConnections bounds the requests under way to one broker. Kafka handles one at a time on a connection, and
 	// takes one batch for each partition in it.
@@ -85,10 +92,11 @@ func (o *outlet) start() {
 		return
 	}
 	o.starting, o.busy[slot] = true, true
-	o.session.scope.Go(func(ctx context.Context) { o.run(ctx, slot) })
+	o.session.scope.Go(func(ctx context.Context) { o.serveConnection(ctx, slot) })
 }
 
-func (o *outlet) run(ctx context.Context, slot int) {
+// serveConnection sends requests on the connection of a slot until no lane has anything to send.
+func (o *outlet) serveConnection(ctx context.Context, slot int) {
 	f := o.session.link.forwarder
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -127,7 +135,7 @@ type request struct {
 type entry struct {
 	lane  *lane
 	run   []*Write
-	floor id.Offset
+	floor id.Offset // the local log end when the run was taken; new records at the source cannot be below it
 
 	verdict verdict
 	code    int16   // of the source's response; 0 if there was none
@@ -280,7 +288,7 @@ func (o *outlet) send(ctx context.Context, slot int, req *request) {
 		e.fail(verdict, fmt.Errorf("no response from the source's broker %d: %w", o.broker, cmp.Or(err, errors.New("the partition is missing"))))
 	}
 	if slices.ContainsFunc(req.entries, func(e *entry) bool { return e.verdict == notStored || e.verdict == uncertain }) {
-		o.session.link.staleRoutes()
+		o.session.link.invalidateRoutes()
 	}
 }
 

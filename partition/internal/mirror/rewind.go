@@ -25,6 +25,9 @@ import (
 // The leader finds the end of the common records, saves the later ones, truncates its log, and reports that to
 // the metadata. The report starts a new leader epoch, in which the followers truncate too. Until then the row
 // has RewindPending, so nothing is copied, and an interrupted rewind is repeated.
+//
+// The copy, or "ours", is the local log that a sink (sink.go) fills from the source cluster, "theirs". The row is
+// the partition's metadata.
 
 const (
 	probeBytes       = 64 << 10
@@ -83,7 +86,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	}
 	// keep is the log end after the rewind. Nothing is kept of a copy that an audit has found stale.
 	var keep id.Offset
-	if !s.stale() {
+	if !s.auditFoundStale() {
 		start = max(start, s.replica.Meta.ClientStart(l.LogStart()))
 		keep, err = commonEnd(s.bothTiers(ctx, l, probeBytes), s.probe(ctx, source, probeBytes), start, min(l.LogEnd(), end))
 		if err != nil {
@@ -112,7 +115,7 @@ func (s *sink) rewind(ctx context.Context, source *kafkaSource) error {
 	if keep == 0 {
 		s.gaps = gaps{}
 	}
-	s.pending = 0
+	s.awaitedWatermark = 0
 	s.mu.Unlock()
 	// This clears the fault. The zero point verifies nothing, so the next fetch compares the logs again.
 	s.succeed(point{}, true)

@@ -9,11 +9,14 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/internal/replica"
 )
 
-// A failover must not leave a transaction committed in some partitions and open in others. It therefore returns
-// to the mirror's checkpoint: log ranges and group offsets of the source that the copy fully contains, stored in the
-// metadata. The copy keeps those records even if the source deletes them, and their ends include the same
-// transactions everywhere. Each leader truncates its log at the first commit marker beyond that end, and reports the
-// truncation like a rewind. Status.RolledBack shows that the partition is ready for its promotion.
+// A failover makes the copy, this cluster's mirrored log, writable without the source. It must not leave a
+// transaction committed in some partitions and open in others. It therefore returns to the mirror's checkpoint: log
+// ranges and group offsets of the source that the copy fully contains, stored in the metadata. The copy keeps those
+// records even if the source deletes them, and their ends include the same transactions everywhere.
+//
+// Each leader's sink (sink.go) saves its records from the first commit marker beyond that end to files, truncates
+// its log there, and reports that to the metadata, as a rewind does (rewind.go). Status.RolledBack then shows that
+// the partition is ready to become writable.
 
 // rollback records that the log, at a given leader epoch and end, has no commit marker at or above
 // checkpointEnd.
@@ -26,7 +29,7 @@ type rollback struct {
 func (l *link) serveFailovers(ctx context.Context) {
 	for clock.Sleep(ctx, minStepInterval) {
 		if m, ok := l.env.View().Mirror(l.name); ok && m.Failover != nil {
-			parallel.Each(l.current(), parallelRewinds, func(s *sink) {
+			parallel.Each(l.pruneSinks(), parallelRewinds, func(s *sink) {
 				if err := s.rollBack(ctx); err != nil {
 					s.fail(err)
 				}

@@ -8,6 +8,10 @@ import (
 	"github.com/barnabas-mq/barnabas/partition/record"
 )
 
+// A mirror that forwards writes cannot always pass their producer IDs on to the source cluster. The lane, which is
+// the queue of one partition's writes (lane.go), then has to recognize retries itself. It also keeps a producer's
+// later batches from overtaking one that has failed.
+
 const (
 	// sequenceMemory is the default of delivery.timeout.ms, after which a producer no longer retries.
 	sequenceMemory = 2 * time.Minute

@@ -10,7 +10,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file brings forwarded writes into a form that the source accepts.
+// This file brings the writes that a mirror forwards into a form that the source cluster accepts. A lane is the
+// queue of one partition's writes (lane.go), and a run is those of them that are sent as one batch.
 
 // The first versions of Produce with a feature.
 const (

@@ -10,12 +10,16 @@ import (
 
 // An acks=1 write is appended when it arrives, so that no later write overtakes it. The leader
 // acknowledges it alone only while nobody may replace it. Otherwise the response is held until the
-// electable followers have the write, or until the leader is secure again.
+// electable followers have the write, or until the leader can no longer be replaced.
 //
 // mayBeReplaced covers failures. replication.Leader.AckLimit covers single followers that might never
 // fetch the write, as during a controlled shutdown or just after an election.
 //
 // An acks=0 write has no response and is never resent, so it is appended unless admitOne rejects it.
+//
+// tenure.acks holds the waiting writes, and calls those with acks=1 "ones" (ackqueue.go). A lease assures the leader
+// that it has no successor (lease.go). The leader is superseded once a successor has fetched its last records
+// (takeover.go).
 
 // admitOne rejects a write with acks=0 or 1 once the leader must have been replaced.
 func (ld *leadership) admitOne() error {

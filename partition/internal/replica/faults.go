@@ -109,8 +109,8 @@ func (f *Faults) rollPastCorruption(l *log.Log) {
 	}
 }
 
-// wrote ends a write error. Replica.mu is held.
-func (f *Faults) wrote() { f.writeErr = nil }
+// noteWriteSucceeded ends a write error. Replica.mu is held.
+func (f *Faults) noteWriteSucceeded() { f.writeErr = nil }
 
 // reopened ends a failure. Replica.mu is held.
 func (f *Faults) reopened() { f.failure = nil }

@@ -191,7 +191,7 @@ func (r *Replica) appendFetched(
 		return wrote, r.Faults.checkFetchedAppend(l, err, wrote)
 	}
 	r.mu.Lock()
-	r.Faults.wrote()
+	r.Faults.noteWriteSucceeded()
 	r.mu.Unlock()
 	return wrote, r.flush.afterFetch(l)
 }
@@ -245,7 +245,7 @@ func (r *Replica) followWatermarks(l *log.Log, part *replication.Response, store
 	r.mu.Lock()
 	deleteFailed := r.logStart.triedToDelete(start, l.LogStart())
 	if err == nil && stored { // a deletion does not end the write error of the append before it
-		r.Faults.wrote()
+		r.Faults.noteWriteSucceeded()
 	}
 	r.mu.Unlock()
 	if deleteFailed && isRejectedWrite(l, err) {

@@ -181,7 +181,7 @@ func (ld *leadership) adopt(row *state.Partition) {
 	if ld.role != Leading {
 		return
 	}
-	ld.track()
+	ld.trackReplicas()
 	ld.compare()
 	ld.advance()
 	ld.considerISR(ld.env.Clock.Boot())
@@ -189,8 +189,8 @@ func (ld *leadership) adopt(row *state.Partition) {
 	ld.watch.hw.wake() // the lease may be held now
 }
 
-// track makes the follower states match the replica set.
-func (ld *leadership) track() {
+// trackReplicas makes the follower states match the replica set.
+func (ld *leadership) trackReplicas() {
 	leader := ld.input(ld.env.Clock.Boot())
 	leader.Track()
 }

@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file decides whether a replica may serve a consumer. A read takes a Snapshot, reads its log without a lock,
+// and then confirms that the replica could serve throughout. A leader needs a lease for that, which assures it that
+// it has no successor (lease.go). The row is the partition's metadata.
+
 // Snapshot is a log and its high watermark in one leader epoch. Whatever is read from it may be
 // returned only after Confirm.
 type Snapshot struct {

@@ -8,6 +8,10 @@ import (
 
 // Only active replicas are visited periodically. Every change activates a replica, and it stays active
 // for as long as time alone could require something of it, or it has a problem to report.
+//
+// A replica is quiescent if it needs neither. The row is the partition's metadata. A follower is idle while it has
+// the whole log, and its fetches are then recorded only once for its whole fetch session, in a Heartbeat
+// (subscription.go).
 
 // ticksAfterChange is how long a replica stays active at least: log.Forget frees the append cache on its second call.
 const ticksAfterChange = 2

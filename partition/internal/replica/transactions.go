@@ -63,7 +63,7 @@ func (tx *Transactions) awaitsEarlierMarker(l *log.Log, p state.ProducerEpoch) b
 	case epoch < p.Epoch:
 		return true // it has an earlier producer epoch
 	case first < r.Meta.RestoredBelow(l):
-		return true // it came from a backup, and must be aborted (restore.go)
+		return true // it came from a backup, and must be aborted (restoredtransactions.go)
 	}
 	return len(r.Meta.keptMarkers(r.env.View(), l)) > 0 // it may have ended while the topic was deleted
 }

@@ -11,7 +11,11 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
-// This file has every change of leadership.role. Replica drives them in role.go, open.go and faults.go.
+// This file has every change of leadership.role. Replica drives them in role.go, open.go, close.go and faults.go.
+//
+// The row is the partition's metadata, and a tenure is a leader's state for one leader epoch. A new leader whose log
+// is not known to be complete, with every committed record, first compares it with the other replicas' (compare.go).
+// It also waits out the leases under which earlier leaders may still serve reads (lease.go).
 
 // mayLead reports whether this process may lead in row's epoch. The epoch must have begun under the
 // current broker epoch, and be neither in the log nor led before, because followers could have
@@ -115,7 +119,7 @@ func (ld *leadership) beginLeading(v *state.View, row *state.Partition, unsure b
 	ld.followers.beginTenure(lease.NewLeading(&ld.followed, from, now))
 	ld.forgetExited(ld.env.View())
 	ld.logStart.beginTenure(ld.store.log.LogStart())
-	ld.track()
+	ld.trackReplicas()
 	switch {
 	case row.LeaderEpoch == 0: // nothing was acknowledged before
 		ld.integrity.markComplete()
