@@ -85,7 +85,7 @@ func (c *Protocol) Join(g *group.Group, r core.Request, req *kmsg.JoinGroupReque
 		c.Prepare(g, "rejoin",
 			fmt.Sprintf("%s requested a rebalance as group leader%s", group.MemberText(m), group.ReasonText(req.Reason)))
 	default: // the member probably missed its response
-		c.Alive(g, m.ID)
+		c.KeepAlive(g, m.ID)
 		c.Do(core.Action{Request: r.ID, Answer: Joined(g.Current(), m.ID, req.Version)})
 	}
 }
@@ -166,6 +166,7 @@ func (c *Protocol) admissionError(g *group.Group, m, holder *state.Member, proto
 // no more metadata. Comparing it with the others again would make a rebalance quadratic.
 func repeatsJoin(g *group.Group, m *state.Member, req *kmsg.JoinGroupRequest) bool {
 	old := g.Member(m.ID)
+	// Told is the size of a member's client-supplied fields.
 	if old == nil || g.Joins[m.ID] != nil || req.ProtocolType != g.ProtocolType() || m.Told() > old.Told() {
 		return false
 	}
@@ -202,7 +203,7 @@ func (c *Protocol) Park(g *group.Group, r core.Request, m *state.Member, req *km
 	g.Joins[m.ID] = &group.Join{Request: r, Version: req.Version, Member: m, Order: g.Arrivals}
 	g.Sessions[m.ID] = group.NewSession(group.Milliseconds(m.SessionMs), core.Never)
 	if g.Rebalance != nil {
-		g.Rebalance.Last, g.Rebalance.Fresh = m.ID, true
+		g.Rebalance.WaitedFor, g.Rebalance.JoinedDuringDelay = m.ID, true
 	}
 }
 

@@ -13,9 +13,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-// The join phase lasts from Prepare, which sets g.Rebalance, until Stands sees the new generation applied.
+// The join phase lasts from Prepare, which sets g.Rebalance, until PutApplied sees the new generation applied.
 // The coordinator calls Complete after each event in between. g.Members are those of the current generation,
-// g.Joins the parked JoinGroups, and g.Everyone is both together.
+// g.Joins the parked JoinGroups, and g.Everyone is both together. A draft (g.Edit) is the group's next row in the
+// metadata, and a put is its proposal. c.Others stands for any ZooKeeper-based consumers in the same group.
 
 // Resume restarts a rebalance that an earlier coordinator recorded in the row.
 func (c *Protocol) Resume(g *group.Group) {
@@ -40,29 +41,31 @@ func (c *Protocol) Prepare(g *group.Group, cause, text string) {
 		g.Rebalance.Before = append(g.Rebalance.Before, m.ID)
 	}
 	for _, j := range g.Arrived() {
-		g.Rebalance.Last = j.Member.ID
+		g.Rebalance.WaitedFor = j.Member.ID
 	}
-	all := group.Longest(g.Everyone())
-	g.Rebalance.Ends = c.At(c.Now + all)
+	timeout := group.LongestRebalanceTimeout(g.Everyone())
+	g.Rebalance.Ends = c.At(c.Now + timeout)
 	if len(g.Members()) == 0 && c.Config.InitialDelay > 0 {
-		first := min(c.Config.InitialDelay, all)
-		g.Rebalance.Settling, g.Rebalance.Settled, g.Rebalance.Left = true, c.At(c.Now+first), all-first
+		first := min(c.Config.InitialDelay, timeout)
+		g.Rebalance.InInitialDelay = true
+		g.Rebalance.DelayEnds, g.Rebalance.DelayLeft = c.At(c.Now+first), timeout-first
 	}
 }
 
-// settle runs the initial delay (DelayedInitialRebalance) and reports whether it is over.
-func (c *Protocol) settle(r *group.Rebalance) bool {
+// advanceInitialDelay runs the initial delay (DelayedInitialRebalance) and reports whether it is over. As in Kafka,
+// it extends the delay if a member has joined meanwhile, as far as the rebalance timeout allows.
+func (c *Protocol) advanceInitialDelay(r *group.Rebalance) bool {
 	switch {
-	case !r.Settling:
+	case !r.InInitialDelay:
 		return true
-	case c.Now < r.Settled:
+	case c.Now < r.DelayEnds:
 		return false
-	case r.Fresh && r.Left > 0:
-		d := min(c.Config.InitialDelay, r.Left)
-		r.Fresh, r.Settled, r.Left = false, c.At(c.Now+d), r.Left-d
+	case r.JoinedDuringDelay && r.DelayLeft > 0:
+		d := min(c.Config.InitialDelay, r.DelayLeft)
+		r.JoinedDuringDelay, r.DelayEnds, r.DelayLeft = false, c.At(c.Now+d), r.DelayLeft-d
 		return false
 	}
-	r.Settling = false
+	r.InInitialDelay = false
 	c.At(r.Ends)
 	return true
 }
@@ -70,20 +73,20 @@ func (c *Protocol) settle(r *group.Rebalance) bool {
 // Complete drafts the next generation once all members have joined or the rebalance has timed out.
 func (c *Protocol) Complete(g *group.Group) {
 	r := g.Rebalance
-	first := r.Settling // the initial rebalance does not wait for pending member IDs
-	if !c.settle(r) {
+	first := r.InInitialDelay // the initial rebalance does not wait for pending member IDs
+	if !c.advanceInitialDelay(r) {
 		return
 	}
 	awaited := func(m *state.Member) bool { return g.Joins[m.ID] == nil }
-	all := len(g.Joins) >= len(g.Members()) && (first || g.Pending() == 0) && !slices.ContainsFunc(g.Members(), awaited)
-	if !all && c.Now < r.Ends {
+	allJoined := len(g.Joins) >= len(g.Members()) && (first || g.Pending() == 0) && !slices.ContainsFunc(g.Members(), awaited)
+	if !allJoined && c.Now < r.Ends {
 		return
 	}
 	for _, m := range slices.Clone(g.Members()) {
 		if g.Joins[m.ID] == nil && m.Instance == "" { // static members keep their place until their session ends
 			c.drop(g, m.ID, kerr.UnknownMemberID)
 			g.Edit().Remove(m.ID)
-			r.Last = m.ID + " (timed out)"
+			r.WaitedFor = m.ID + " (timed out)"
 		}
 	}
 	members, arrived := g.Everyone(), g.Arrived()
@@ -97,7 +100,7 @@ func (c *Protocol) Complete(g *group.Group) {
 		}
 	case len(arrived) == 0:
 		// Only absent static members remain, and none can lead. Wait until one returns or their sessions end.
-		r.Ends = c.At(c.Now + max(group.Longest(members), time.Second))
+		r.Ends = c.At(c.Now + max(group.LongestRebalanceTimeout(members), time.Second))
 		return
 	case len(g.Members()) == 0 &&
 		arrived[0].ProtocolType() == "consumer" &&
@@ -134,7 +137,7 @@ func (c *Protocol) record(g *group.Group, members []*state.Member) *statepb.Reba
 		Before:     int32(len(g.Rebalance.Before)),
 		After:      int32(len(members)),
 		WaitedMs:   (c.Now - g.Rebalance.Began).Milliseconds(),
-		WaitedFor:  state.Clip(g.Rebalance.Last),
+		WaitedFor:  state.Clip(g.Rebalance.WaitedFor),
 	}
 	before := map[string]bool{}
 	for _, id := range g.Rebalance.Before {
@@ -236,8 +239,8 @@ func (c *Protocol) PutGroup(g *group.Group, d *group.Draft) {
 	c.PutRow(g, d, &statepb.PutGroup{ProtocolType: row.ProtocolType, Leader: row.Leader})
 }
 
-// Stands handles an applied put. If it completed the join phase, the JoinGroup responses are sent.
-func (c *Protocol) Stands(g *group.Group, p *group.Put) {
+// PutApplied handles an applied put. If it completed the join phase, the JoinGroup responses are sent.
+func (c *Protocol) PutApplied(g *group.Group, p *group.Put) {
 	switch {
 	case p.Completes:
 		g.Rebalance = nil

@@ -54,7 +54,7 @@ func (c *Protocol) Sync(g *group.Group, r core.Request, req *kmsg.SyncGroupReque
 		c.Fail(r, e)
 		return
 	}
-	c.Alive(g, req.MemberID)
+	c.KeepAlive(g, req.MemberID)
 	if s := g.Sessions[req.MemberID]; s != nil {
 		s.SyncDue = false
 	}
@@ -157,7 +157,7 @@ func (c *Protocol) Heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.E
 	case req.Generation != g.Row.Generation:
 		return kerr.IllegalGeneration
 	}
-	c.Alive(g, req.MemberID)
+	c.KeepAlive(g, req.MemberID)
 	if g.Rebalance != nil {
 		return kerr.RebalanceInProgress
 	}

@@ -137,7 +137,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *kmsg.ConsumerG
 		}
 	}
 
-	reply := group.Reply{Request: r, Member: member, Owned: owned, Heard: req.Topics != nil}
+	reply := group.Reply{Request: r, Member: member, Owned: owned, ReportsOwned: req.Topics != nil}
 	// A broker's retry gets the full assignment, because an earlier coordinator's response may have been lost.
 	reply.Full = r.Repeat || isFullRequest(req)
 	if old != nil {
@@ -192,7 +192,7 @@ func (c *Protocol) renewSession(g *group.Group, m *state.Member) {
 		return
 	}
 	s.Timeout = timeout
-	c.Alive(g, m.ID)
+	c.KeepAlive(g, m.ID)
 }
 
 // timeouts returns a group's heartbeat interval and session timeout. They are validated separately,
@@ -428,7 +428,7 @@ func (c *Protocol) Tell(g *group.Group, t group.Reply) {
 		c.Refuse(t.Request, kerr.UnknownMemberID, "the member was removed or replaced while its request was pending")
 		return
 	}
-	m = c.advance(g, m, t.Owned, t.Heard)
+	m = c.advance(g, m, t.Owned, t.ReportsOwned)
 	var resp kmsg.Response
 	switch req := t.Request.Kafka.Body.(type) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:

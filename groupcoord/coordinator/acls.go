@@ -35,7 +35,7 @@ func (c *Coordinator) noteACLChange() {
 }
 
 // applyACLChanges, when due, reassigns groups whose members' visible topics changed. It covers groups of
-// ZooKeeper-based consumers, mixed groups (mixed.counted) and consumer groups, in that order. A group with a
+// ZooKeeper-based consumers, mixed groups (mixed.evaluatedPlans) and consumer groups, in that order. A group with a
 // put in flight causes another recheck.
 func (c *Coordinator) applyACLChanges() {
 	if c.Now < c.acls.at {

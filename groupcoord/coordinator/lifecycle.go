@@ -265,8 +265,8 @@ func (c *Coordinator) putApplied(g *group.Group, p *group.Put) {
 		if g.Row.State == state.GroupStable || len(g.Row.Members) == 0 {
 			g.AssignedUserData = !g.Row.Coordinated() && assignsUserData(g.Row)
 		}
-		// If the put has ended a classic join phase, Stands sends the JoinGroup responses.
-		c.classic.Stands(g, p)
+		// If the put has ended a classic join phase, PutApplied sends the JoinGroup responses.
+		c.classic.PutApplied(g, p)
 		c.WatchUnused(g)
 	}
 }
@@ -292,8 +292,8 @@ func (c *Coordinator) deadlineOf(g *group.Group) time.Duration {
 	switch r := g.Rebalance; {
 	case r == nil:
 		return at
-	case r.Settling:
-		return min(at, r.Settled)
+	case r.InInitialDelay:
+		return min(at, r.DelayEnds)
 	default:
 		return min(at, r.Ends)
 	}

@@ -332,8 +332,7 @@ func (c *migration) join(g *group.Group, r core.Request, req *kmsg.JoinGroupRequ
 	if static := g.Current().Instance(m.Instance); static != nil {
 		old = static
 	}
-	// Heard means that the request says which partitions the member owns, as every JoinGroup does.
-	reply := group.Reply{Request: r, Member: m.ID, Owned: c.owned(meta), Heard: true}
+	reply := group.Reply{Request: r, Member: m.ID, Owned: c.owned(meta), ReportsOwned: true}
 	m.Consumer = &state.ConsumerMember{}
 	if old != nil {
 		reply.Before = old.Consumer
@@ -496,7 +495,7 @@ func (c *migration) sync(g *group.Group, r core.Request, req *kmsg.SyncGroupRequ
 	if s := g.Sessions[m.ID]; s != nil {
 		s.SyncBy = core.Never
 	}
-	c.Alive(g, m.ID)
+	c.KeepAlive(g, m.ID)
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	resp.ProtocolType, resp.Protocol = req.ProtocolType, req.Protocol
 	resp.MemberAssignment = c.assignment(m, m.Consumer.Assigned, assignedUserData(m))
@@ -516,7 +515,7 @@ func (c *migration) heartbeat(g *group.Group, req *kmsg.HeartbeatRequest) *kerr.
 	if e != nil {
 		return e
 	}
-	c.Alive(g, m.ID)
+	c.KeepAlive(g, m.ID)
 	// A classic member changes its assignment only by rejoining, which REBALANCE_IN_PROGRESS requests.
 	behindGroupEpoch := m.Consumer.Epoch < g.Row.Generation
 	mustRevoke := m.Consumer.State == state.MemberUnrevoked

@@ -106,7 +106,8 @@ func (c *Coordinator) expired(row *state.Group) (items []*statepb.ExpiredOffset,
 	return items, more
 }
 
-// mayExpire reports whether Kafka would have no copy of an offset once its retention has passed.
+// mayExpire reports whether an offset is subject to retention: Kafka would not keep it in ZooKeeper, and no open
+// transaction commits it.
 func (c *Coordinator) mayExpire(group, topic string, o *state.Offset) bool {
 	inZooKeeper, _ := c.View.OffsetStores(group, o)
 	_, inTransaction := c.View.OffsetStaged(group, topic, o.Partition)

@@ -14,6 +14,9 @@ import (
 // A live reset evicts the Kafka-protocol members that hold its partitions, as if their sessions had expired. Every
 // client then drops its positions, rejoins and fetches the committed offsets. A rebalance would not do: it waits for
 // a member that is stuck or dead, and a cooperative member keeps its position through it.
+//
+// A reset is live if it sets the offsets of a running group. The group's Kafka side and its ZooKeeper side normally
+// share their offsets. If they do not (View.SidesSeparate), the reset says which sides it applies to.
 
 // resetOffsets proposes a live reset, together with the group's update if it evicts a member. The response is STALE
 // if the group is busy, and the node then repeats the request.

@@ -47,12 +47,12 @@ type Reason struct {
 
 // Reply is a heartbeat response deferred until the new epoch's assignment is computed.
 type Reply struct {
-	Request core.Request
-	Member  string
-	Before  *state.ConsumerMember // state last sent to the member; nil if it is new
-	Owned   state.PartitionSet    // partitions that the member reports owning
-	Heard   bool                  // the request included Owned
-	Full    bool                  // include the assignment even if unchanged
+	Request      core.Request
+	Member       string
+	Before       *state.ConsumerMember // state last sent to the member; nil if it is new
+	Owned        state.PartitionSet    // partitions that the member reports owning
+	ReportsOwned bool                  // the request included Owned
+	Full         bool                  // include the assignment even if unchanged
 }
 
 // Edit returns the group's draft, creating it from the current row if necessary.

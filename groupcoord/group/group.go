@@ -102,12 +102,12 @@ type Rebalance struct {
 	Before      []string // members when it began
 	Began       time.Duration
 	Ends        time.Duration // members that have not rejoined by then are removed
-	Last        string        // the member that joined last
+	WaitedFor   string        // the member that joined last
 	// The initial delay of a previously empty group, extended while members keep joining.
-	Settling bool          // the delay is running
-	Settled  time.Duration // end of its current period
-	Left     time.Duration // how much of the rebalance timeout remains for further periods
-	Fresh    bool          // a member has joined in the current period, so another one follows
+	InInitialDelay    bool          // the delay is running
+	DelayEnds         time.Duration // end of its current period
+	DelayLeft         time.Duration // how much of the rebalance timeout remains for further periods
+	JoinedDuringDelay bool          // a member has joined in the current period, so another one follows
 }
 
 // Current returns the draft's row if there is a draft, and otherwise Row.
@@ -289,8 +289,8 @@ func (g *Group) IsShare() bool {
 // Milliseconds converts a stored timeout to a Duration.
 func Milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// Longest is the longest rebalance timeout.
-func Longest(members []*state.Member) time.Duration {
+// LongestRebalanceTimeout returns the maximum among the members.
+func LongestRebalanceTimeout(members []*state.Member) time.Duration {
 	t := int32(0)
 	for _, m := range members {
 		t = max(t, m.RebalanceMs)

@@ -65,7 +65,7 @@ func (c *Groups) StartSession(g *Group, member string, timeout time.Duration) {
 // The deadline outlasts the leader's SyncGroup: nobody reads the partitions of a member that never
 // asks for them. joined has the members that are known to have joined this generation.
 func (c *Groups) AwaitSyncs(g *Group, joined map[string]bool) {
-	g.SyncBy = c.At(c.Now + Longest(g.Row.Members))
+	g.SyncBy = c.At(c.Now + LongestRebalanceTimeout(g.Row.Members))
 	for _, m := range g.Row.Members {
 		if s := g.Sessions[m.ID]; s != nil {
 			mayBeAway := m.Instance != "" && !joined[m.ID] // it keeps its place until its session ends
@@ -74,8 +74,8 @@ func (c *Groups) AwaitSyncs(g *Group, joined map[string]bool) {
 	}
 }
 
-// Alive renews a member's session, unless a parked request has suspended it.
-func (c *Groups) Alive(g *Group, member string) {
+// KeepAlive renews a member's session, unless a parked request has suspended it.
+func (c *Groups) KeepAlive(g *Group, member string) {
 	if s := g.Sessions[member]; s != nil && s.Ends != core.Never {
 		s.renew(c.Now) // Ends only grows, so Call.Next remains a lower bound
 	}

@@ -126,7 +126,7 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	} else {
 		s.Timeout = group.Milliseconds(m.SessionMs)
-		c.Alive(g, m.ID)
+		c.KeepAlive(g, m.ID)
 	}
 	t := group.Reply{Request: r, Member: m.ID}
 	if g.Draft != nil && g.Draft.NewEpoch != nil {

@@ -170,7 +170,7 @@ func Texts(s *kmsg.StreamsGroupHeartbeatRequestTopologySubtopology, fn func(stri
 
 // Heartbeat is GroupMetadataManager.streamsGroupHeartbeat.
 func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
-	if e, why := c.refuse(g, r, req); e != nil {
+	if e, why := c.admissionError(g, r, req); e != nil {
 		c.Refuse(r, e, why)
 		return
 	}
@@ -188,11 +188,11 @@ func (c *Protocol) Heartbeat(g *group.Group, r core.Request, req *heartbeat) {
 		c.Refuse(r, kerr.InvalidRequest, "Topology updates are not supported yet.")
 		return
 	}
-	m := updated(old, r.Kafka, req)
+	m := withHeartbeat(old, r.Kafka, req)
 	if old != nil && req.MemberEpoch == 0 && old.Streams.Process != m.Streams.Process {
 		c.changeProcess(g, m, old.ID)
 	}
-	changed := old == nil || !same(old, m)
+	changed := old == nil || !equalMembers(old, m)
 	if changed {
 		refused := c.RefuseIfTooLarge(g, r, m)
 		if refused {
@@ -241,7 +241,7 @@ func (c *Protocol) recordHeartbeat(g *group.Group, m *state.Member, k *core.Kafk
 		c.StartSession(g, m.ID, group.Milliseconds(m.SessionMs))
 	} else {
 		s.Timeout = group.Milliseconds(m.SessionMs)
-		c.Alive(g, m.ID)
+		c.KeepAlive(g, m.ID)
 	}
 	s := g.Sessions[m.ID]
 	if req.TaskOffsets != nil {
@@ -289,8 +289,9 @@ func (c *Protocol) validOffsets(g *group.Group, reported []kmsg.TaskOffset) (out
 	return out
 }
 
-// refuse returns why the group cannot accept a heartbeat, or nil.
-func (c *Protocol) refuse(g *group.Group, r core.Request, req *heartbeat) (*kerr.Error, string) {
+// admissionError returns why the group cannot accept a heartbeat, or nil. It sends no response, but may record the
+// rejection in the group's history.
+func (c *Protocol) admissionError(g *group.Group, r core.Request, req *heartbeat) (*kerr.Error, string) {
 	cur := g.Current()
 	switch {
 	case len(g.Members())+len(g.Joins) > 0 && !g.IsStreams():
@@ -364,8 +365,8 @@ func (c *Protocol) topology(g *group.Group, req *heartbeat) *state.Topology {
 	return nil
 }
 
-// updated returns a copy of old with the heartbeat applied.
-func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Member {
+// withHeartbeat returns a copy of old with the heartbeat applied.
+func withHeartbeat(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Member {
 	m, sm := &state.Member{}, &state.StreamsMember{}
 	if old != nil {
 		*m, *sm = *old, *old.Streams
@@ -404,8 +405,8 @@ func updated(old *state.Member, k *core.KafkaRequest, req *heartbeat) *state.Mem
 	return m
 }
 
-// same compares the fields that a heartbeat can set. A difference causes a new epoch.
-func same(a, b *state.Member) bool {
+// equalMembers compares the fields that a heartbeat can set. A difference causes a new epoch.
+func equalMembers(a, b *state.Member) bool {
 	x, y := a.Streams, b.Streams
 	sameIdentity := a.ID == b.ID && a.Instance == b.Instance && x.Process == y.Process
 	sameClient := a.Client == b.Client && a.Host == b.Host

@@ -11,6 +11,10 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file moves a member's tasks toward its target, the tasks that the assignor has given it. The member runs those
+// in Assigned, and must give up those in Revoking. It is MemberUnrevoked until it has done so, MemberUnreleased while
+// others hold part of its target, and otherwise MemberStable.
+
 // owned returns the tasks that a member reports running, or nil if it omitted them.
 func owned(req *heartbeat) *state.Tasks {
 	if req.ActiveTasks == nil {
@@ -61,29 +65,29 @@ const (
 // at most, and a process never holds it twice, because both copies would use the same state
 // directory.
 func (c *Protocol) free(g *group.Group, to *state.Member) func(state.Task, role) bool {
-	// worked has the tasks that are active on another member, and here those that another member of the same
-	// process has in either role. Both include revoking tasks, and are built on first use.
-	var worked, here map[state.Task]bool
+	// activeElsewhere has the tasks that are active on another member, and inProcess those that another member
+	// of the same process has in either role. Both include revoking tasks, and are built on first use.
+	var activeElsewhere, inProcess map[state.Task]bool
 	return func(t state.Task, as role) bool {
-		if worked == nil {
-			worked, here = map[state.Task]bool{}, map[state.Task]bool{}
+		if activeElsewhere == nil {
+			activeElsewhere, inProcess = map[state.Task]bool{}, map[state.Task]bool{}
 			for _, m := range g.Members() {
 				if m.ID == to.ID {
 					continue
 				}
 				for _, has := range []state.Tasks{m.Streams.Assigned, m.Streams.Revoking} {
 					for _, t := range has.Active {
-						worked[t.Task] = true
+						activeElsewhere[t.Task] = true
 					}
 					if m.Streams.Process == to.Streams.Process {
 						for _, t := range slices.Concat(has.Active, has.Standby) {
-							here[t.Task] = true
+							inProcess[t.Task] = true
 						}
 					}
 				}
 			}
 		}
-		return !here[t] && (as == standby || !worked[t])
+		return !inProcess[t] && (as == standby || !activeElsewhere[t])
 	}
 }
 
@@ -122,10 +126,10 @@ func reconcile(m *state.StreamsMember, epoch int32, has *state.Tasks, free func(
 		}
 	}
 	for _, t := range m.Assigned.Standby {
-		switch worksNext := m.Target.Active.Has(t.Task); {
-		case worksNext && free(t.Task, active):
+		switch becomesActive := m.Target.Active.Has(t.Task); {
+		case becomesActive && free(t.Task, active):
 			next.Active = append(next.Active, state.GivenTask{Task: t.Task, Since: m.Epoch})
-		case worksNext || m.Target.Standby.Has(t.Task):
+		case becomesActive || m.Target.Standby.Has(t.Task):
 			next.Standby = append(next.Standby, t)
 		default:
 			revoking.Standby = append(revoking.Standby, t)
