@@ -79,9 +79,9 @@ func (b *Backend) enforceQuotas(c *statepb.Command) {
 	}
 }
 
-// forbids rejects topic deletion if it is disabled, and invalid configurations. In Kafka only the
+// policyError rejects topic deletion if it is disabled, and invalid configurations. In Kafka only the
 // tools validate those; its brokers log the error and then fail to restart.
-func (b *Backend) forbids(v *state.View, c *statepb.Command) (statepb.Code, string) {
+func (b *Backend) policyError(v *state.View, c *statepb.Command) (statepb.Code, string) {
 	if b.cfg.CheckDeletion != nil && c.GetDeleteTopic() != nil {
 		if err := b.cfg.CheckDeletion(); err != nil {
 			return statepb.Code_NO_AUTH, err.Error()
@@ -124,16 +124,15 @@ func changedEntries(v *state.View, set *statepb.SetConfig) []*statepb.ConfigEntr
 	})
 }
 
-// full returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else
-// "".
-func (b *Backend) full(v *state.View, w *ztree.Write, c *statepb.Command) string {
+// znodeSpaceError returns an error message if the write would grow the znodes beyond MaxZnodeBytes, or else "".
+func (b *Backend) znodeSpaceError(v *state.View, w *ztree.Write, c *statepb.Command) string {
 	storesZnode := c.GetCreateZnode() != nil || c.GetSetZnode() != nil || c.GetSetAcl() != nil || c.GetClaimOwner() != nil
 	if !storesZnode || b.cfg.MaxZnodeBytes == 0 {
 		return ""
 	}
 	limit := v.SharedLimit(usage.ZnodesKey, b.cfg.MaxZnodeBytes)
 	most := limit
-	if ztree.Kafkas(w.Path) {
+	if ztree.Kafkas(w.Path) { // a write to Kafka's own znodes, such as a consumer's, may go up to twice the limit
 		most *= 2
 	}
 	next := state.Znode{Data: w.Data}

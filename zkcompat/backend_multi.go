@@ -38,7 +38,7 @@ func (b *Backend) Multi(ctx context.Context, c Caller, ws []ztree.Write, examine
 		t := b.rehearse(c, ws, examine)
 		// The dry run alone has decided something if there is nothing to propose, if a write has a result but
 		// no subcommand, or if a plan omits what the local view does not call for.
-		decidedLocally := len(t.command.Parts) == 0 || len(t.parts) < len(t.results) || t.current
+		decidedLocally := len(t.command.Parts) == 0 || len(t.parts) < len(t.results) || t.needsCurrentTree
 		if decidedLocally && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
 				return nil, err
@@ -64,11 +64,11 @@ func (b *Backend) Multi(ctx context.Context, c Caller, ws []ztree.Write, examine
 
 // transaction is the plan for a multi.
 type transaction struct {
-	command statepb.Multi
-	parts   []part   // parallel to command.Parts
-	results []Result // one per write; the last may be a failure
-	repeats []int    // indexes of writes that repeat an earlier write's topic assignment
-	current bool     // some plan is ztree.Plan.Current
+	command          statepb.Multi
+	parts            []part   // parallel to command.Parts
+	results          []Result // one per write; the last may be a failure
+	repeats          []int    // indexes of writes that repeat an earlier write's topic assignment
+	needsCurrentTree bool     // some plan is ztree.Plan.NeedsCurrentTree
 }
 
 // part links a subcommand to the index of its write.
@@ -88,7 +88,7 @@ const maxMultiACLBytes = 4 << 20
 // rehearse plans a transaction by a dry run, in which each write sees the effects of earlier ones.
 //
 // A write's ztree.Plan usually has one Command. Without one, its Code is the result, and Unchanged the Stat of a
-// write that changes nothing. Then is a second command that must follow the first, and Known an error code that
+// write that changes nothing. Then is a second command that must follow the first, and ToleratedError a code that
 // counts as success. Judged names the version of the znode ACL that authorized the write.
 func (b *Backend) rehearse(c Caller, ws []ztree.Write, examine func(ztree.Tree, *ztree.Write) jute.Code) *transaction {
 	before := b.view.Load() // never older than what the session has seen
@@ -115,7 +115,7 @@ func (b *Backend) rehearse(c Caller, ws []ztree.Write, examine func(ztree.Tree, 
 			})
 		}
 		plan := b.plan(now, &w)
-		t.current = t.current || plan.Current
+		t.needsCurrentTree = t.needsCurrentTree || plan.NeedsCurrentTree
 		if plan.Command == nil {
 			if res := result(plan, &statepb.Result{Code: plan.Code, Text: plan.Text}); res.Code != jute.OK {
 				return refuse(res)
@@ -140,7 +140,7 @@ func (b *Backend) rehearse(c Caller, ws []ztree.Write, examine func(ztree.Tree, 
 		r := dryRun.Do(int64(c.Session), plan.Command)
 		// The error counts as success, as for the deletion of a missing topic. The subcommand is omitted,
 		// because it would fail the whole command.
-		if r.Code == plan.Known && r.Code != statepb.Code_OK {
+		if r.Code == plan.ToleratedError && r.Code != statepb.Code_OK {
 			continue
 		}
 		if w.Judged != nil && !aclChecked[w.Judged.Path] {
@@ -199,7 +199,7 @@ func (t *transaction) settle(ws []ztree.Write, r *statepb.Result) bool {
 	// r.Value is the index of the subcommand that failed. If its error counts as success, the metadata has
 	// changed since the dry run, and the next plan omits it.
 	refused := t.parts[r.Value]
-	if r.Code == refused.plan.Known {
+	if r.Code == refused.plan.ToleratedError {
 		return false
 	}
 	t.results = append(t.results[:refused.write], result(refused.plan, r))

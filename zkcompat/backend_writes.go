@@ -36,11 +36,11 @@ const maxReplans = 10
 // Write changes a znode. The group coordinator may hold it for a long time, which blocks the connection's
 // later requests. Subscribe must have been called.
 //
-// It plans the write against the local view, which may lag. A plan without a command, or one that is
-// ztree.Plan.Current, is decided by that view alone, so it is made again after a Sync. The state machine
+// It plans the write against the local view, which may lag. A plan without a command, or one with
+// NeedsCurrentTree, is decided by that view alone, so it is made again after a Sync. The state machine
 // returns STALE if something that the command relied on has changed. If the plan says that it depends on such
-// metadata (Moved, Current), Write plans again. Otherwise the cause is the znode ACL in w.Judged, and the
-// caller must authorize the write again.
+// metadata (ReplanIfStale, NeedsCurrentTree), Write plans again. Otherwise the cause is the znode ACL in w.Judged,
+// and the caller must authorize the write again.
 func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, error) {
 	end, err := b.throttleQuotaCreation(ctx, w)
 	if err != nil {
@@ -50,7 +50,7 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 	for try := range maxReplans {
 		t := ztree.New(b.view.Load()) // never older than what the session has seen
 		plan := b.plan(t, &w)
-		decidedLocally := plan.Command == nil || plan.Current
+		decidedLocally := plan.Command == nil || plan.NeedsCurrentTree
 		if decidedLocally && try == 0 { // a local decision must reflect all acknowledged writes
 			if _, err := b.Sync(ctx); err != nil {
 				return Result{}, err
@@ -66,7 +66,7 @@ func (b *Backend) Write(ctx context.Context, c Caller, w ztree.Write) (Result, e
 				return Result{}, err
 			}
 			switch stale := r.Code == statepb.Code_STALE; {
-			case stale && plan.Moved, plan.Current && slices.ContainsFunc(r.Parts, isStale):
+			case stale && plan.ReplanIfStale, plan.NeedsCurrentTree && slices.ContainsFunc(r.Parts, isStale):
 				continue
 			case stale && w.Judged != nil:
 				return Result{Index: id.Index(r.Index), Stale: true}, nil
@@ -83,7 +83,7 @@ func isStale(r *statepb.Result) bool { return r.Code == statepb.Code_STALE }
 // plan turns a write into a command or a rejection, applying this broker's policies and limits.
 func (b *Backend) plan(t ztree.Tree, w *ztree.Write) ztree.Plan {
 	plan := t.Plan(*w, newTopicID())
-	if code, why := b.forbids(t.State(), plan.Command); code != statepb.Code_OK {
+	if code, why := b.policyError(t.State(), plan.Command); code != statepb.Code_OK {
 		return ztree.Plan{Code: code, Text: why}
 	}
 	if err := checkLengths(t, w); err != nil {
@@ -91,7 +91,7 @@ func (b *Backend) plan(t ztree.Tree, w *ztree.Write) ztree.Plan {
 	}
 	b.enforceQuotas(plan.Command)
 	recordRoot(plan.Command, w.Root)
-	if why := cmp.Or(b.full(t.State(), w, plan.Command), t.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
+	if why := cmp.Or(b.znodeSpaceError(t.State(), w, plan.Command), t.State().Full(plan.Command, b.cfg.MaxMetadataBytes())); why != "" {
 		return ztree.Plan{Code: statepb.Code_INVALID, Text: why}
 	}
 	return plan
@@ -147,8 +147,8 @@ func result(plan ztree.Plan, r *statepb.Result) Result {
 	if !plan.Coordinator { // a held write uses the tree's zxid, which covers what it waited for
 		res.zxid = id.ZXID(r.Zxid)
 	}
-	// Known is an error that counts as success. Its zero value is OK.
-	if r.Code == plan.Known {
+	// The zero value of ToleratedError is OK.
+	if r.Code == plan.ToleratedError {
 		res.Code = jute.OK
 	}
 	if res.Path == "" {

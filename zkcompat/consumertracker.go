@@ -18,6 +18,9 @@ import (
 // member list, or asks the coordinator to give the group the shared view in place of member views. It stores the
 // progress in the metadata, where that outlives the connection.
 //
+// A member view shows a consumer only itself and the partitions that the coordinator has assigned to it. In the shared
+// view, all consumers read the same published members and topics (a generation), and assign for themselves.
+//
 // mu guards the fields below it. No other lock is taken while it is held.
 type consumerTracker struct {
 	c *conn

@@ -46,7 +46,7 @@ func (c *conn) execute(r request) {
 	case jute.OpWhoAmI:
 		c.whoAmI(r)
 	case jute.OpCheckWatches, jute.OpDropWatches:
-		watchRequest{c, r}.find()
+		watchRequest{c, r}.checkOrRemove()
 	case jute.OpAddWatch:
 		watchRequest{c, r}.add()
 	case jute.OpSync:

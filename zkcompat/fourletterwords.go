@@ -63,9 +63,9 @@ var words = map[string]func(s *Server, c *conn, b *bytes.Buffer){
 // defaultWords is the default whitelist. It omits wchc and wchp, whose output can be huge.
 var defaultWords = []string{"conf", "cons", "crst", "dump", "envi", "isro", "mntr", "ruok", "srst", "srvr", "stat", "wchs"}
 
-// word handles a four-letter word, which arrives in place of the first frame's length. It returns
+// serveFourLetterWord handles a four-letter word, which arrives in place of the first frame's length. It returns
 // false if first is not one.
-func (s *Server) word(c *conn, first uint32) bool {
+func (s *Server) serveFourLetterWord(c *conn, first uint32) bool {
 	name := string(binary.BigEndian.AppendUint32(nil, first))
 	say, known := words[name]
 	if !known {

@@ -74,7 +74,7 @@ func (s *Server) commitContext(ctx context.Context) (context.Context, context.Ca
 	halfway := s.cfg.Clock.Boot() + s.cfg.ConnectTimeout/2
 	check := time.AfterFunc(s.cfg.ConnectTimeout, func() {
 		// The leader has acknowledged no touch report that was sent in the second half of the wait.
-		if time.Duration(s.acked.Load()) < halfway {
+		if time.Duration(s.lastAckedReport.Load()) < halfway {
 			cancel()
 		}
 	})

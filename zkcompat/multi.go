@@ -12,6 +12,10 @@ import (
 )
 
 // multi handles a multi request (an atomic transaction) or a multiRead request.
+//
+// The group coordinator may hold, that is delay, two kinds of write by a consumer: its registration, and its claim of
+// a partition (the creation of an owner znode). A transaction waits for each such part before it is proposed. After a
+// registration, it also waits for the group's next generation, the member list that consumers read.
 type multi struct {
 	c *conn
 	r request

@@ -14,7 +14,7 @@ func (c *conn) outageLimit() time.Duration {
 // connection has closed.
 func (c *conn) awaitLease() bool {
 	for {
-		nextAck := *c.s.acks.Load()
+		nextAck := *c.s.nextAck.Load()
 		c.mu.Lock()
 		lease := c.lease
 		c.mu.Unlock()

@@ -23,15 +23,15 @@ const (
 // a disk sync. Each is authorized and planned against a dry run (state.Rehearsal) of those before
 // it. A request that needs more than that ends the pipeline and is executed alone.
 //
-// before is the metadata that planning began with, and stage is the dry run on top of it. Each step records
+// before is the metadata that planning began with, and dryRun builds on it. Each step records
 // its outcome in the dry run; after any other outcome, the state machine applies no later step. Their
-// requests stay queued and are planned again. Only drain uses a pipeline.
+// requests stay queued and are planned again. Only requestQueue.drain uses a pipeline.
 type pipeline struct {
 	backend   *Backend
 	caller    Caller
 	validator *writeValidator
 	before    *state.View
-	stage     *state.Rehearsal
+	dryRun    *state.Rehearsal
 
 	requests      []pipelined
 	steps         []*statepb.PipelineStep // one for each request
@@ -81,7 +81,7 @@ func (wr *znodeWriter) planPipeline() *pipeline {
 	}
 	before := b.view.Load()
 	c.revocation.sentRequest.Store(true)
-	p := &pipeline{backend: b, caller: c.caller, validator: wr.validator(ztree.New(before)), before: before, stage: before.Rehearse()}
+	p := &pipeline{backend: b, caller: c.caller, validator: wr.validator(ztree.New(before)), before: before, dryRun: before.Rehearse()}
 	for {
 		r, ok := c.queue.writeAt(len(p.requests))
 		if !ok || !p.add(r, c.s.decodeWrites(r)) {
@@ -97,8 +97,8 @@ func (s *Server) decodeWrites(r request) []writeOp {
 		if req.Decode(r.body) != nil || len(req.Parts) == 0 || req.Parts[0].Reads() {
 			return nil
 		}
-		orders, _ := s.writeOpsOf(req.Parts) // the error is reported when the request is executed alone
-		return orders
+		ops, _ := s.writeOpsOf(req.Parts) // the error is reported when the request is executed alone
+		return ops
 	}
 	rec := r.Op.Record()
 	if rec.Decode(r.body) != nil {
@@ -111,24 +111,24 @@ func (s *Server) decodeWrites(r request) []writeOp {
 }
 
 // add appends a request. After false the rehearsal may contain some of its writes, so nothing more can be added.
-func (p *pipeline) add(r request, orders []writeOp) bool {
-	p.writes += len(orders)
-	if len(orders) == 0 || p.writes > maxPipelineWrites {
+func (p *pipeline) add(r request, ops []writeOp) bool {
+	p.writes += len(ops)
+	if len(ops) == 0 || p.writes > maxPipelineWrites {
 		return false
 	}
-	next, step := pipelined{request: r, ops: orders}, &statepb.PipelineStep{}
+	next, step := pipelined{request: r, ops: ops}, &statepb.PipelineStep{}
 	var commands []*statepb.Command
-	for i := range orders {
-		w := &orders[i].Write
+	for i := range ops {
+		w := &ops[i].Write
 		plan, ok := p.plan(w)
 		if !ok {
 			return false
 		}
-		step.Expected = p.stage.Do(int64(p.caller.Session), plan.Command).Code
+		step.Expected = p.dryRun.Do(int64(p.caller.Session), plan.Command).Code
 		if r.Op == jute.OpMulti && step.Expected != statepb.Code_OK { // a rehearsal cannot roll back
 			return false
 		}
-		if w.Judged != nil {
+		if w.Judged != nil { // a znode ACL authorized the write, so the state machine checks that it is unchanged
 			step.Judged = append(step.Judged, p.before.Judged(w.Judged.Path))
 		}
 		next.plans, commands = append(next.plans, plan), append(commands, plan.Command)
@@ -149,9 +149,9 @@ func (p *pipeline) add(r request, orders []writeOp) bool {
 // which needs this node to catch up with the leader first, and for a change of Kafka's ACLs
 // (state.HoldsACLs), which must apply to the next request. It also holds for a write that creates a quota,
 // that needs an implied directory stored, that the coordinator may hold, or whose plan needs an up-to-date view
-// (ztree.Plan.Current).
+// (ztree.Plan.NeedsCurrentTree).
 func (p *pipeline) plan(w *ztree.Write) (ztree.Plan, bool) {
-	now := ztree.New(p.stage.View())
+	now := ztree.New(p.dryRun.View())
 	if makesQuota(*w) || state.HoldsACLs(w.Path) {
 		return ztree.Plan{}, false
 	}
@@ -166,7 +166,7 @@ func (p *pipeline) plan(w *ztree.Write) (ztree.Plan, bool) {
 		return ztree.Plan{}, false
 	}
 	plan := p.backend.plan(now, w)
-	return plan, !plan.Coordinator && !plan.Current && state.Pipelinable(plan.Command)
+	return plan, !plan.Coordinator && !plan.NeedsCurrentTree && state.Pipelinable(plan.Command)
 }
 
 // propose returns the outcome of the command, and the results of the requests that were applied. Those of a
@@ -193,13 +193,13 @@ func (p *pipeline) propose(ctx context.Context) (overall Result, results [][]Res
 		}
 	}
 	// A refusal has no zxid. It takes the one before the next change, so that zxids never fall.
-	before := all.Zxid
+	beforeNext := all.Zxid
 	for i, r := range slices.Backward(all.Parts) {
 		last := &results[i][len(results[i])-1]
-		last.zxid = id.ZXID(before)
+		last.zxid = id.ZXID(beforeNext)
 		if r.Code == statepb.Code_OK && r.Zxid != 0 {
 			last.zxid = id.ZXID(r.Zxid)
-			before = r.Zxid - 1
+			beforeNext = r.Zxid - 1
 		}
 	}
 	return Result{Code: codeOf(all.Code), Index: id.Index(all.Index)}, results, nil

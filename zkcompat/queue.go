@@ -37,7 +37,7 @@ func (q *requestQueue) enqueue(r request) {
 	q.addPendingLocked(r.size())
 	c.mu.Unlock()
 	// Above the server-wide limit on pending requests, this closes the connections with the largest backlog, which
-	// may include c. shed, in drain, does the same for unsent output.
+	// may include c. shedOutput, in drain, does the same for unsent output.
 	c.s.shedRequests()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +109,7 @@ func (q *requestQueue) drain() {
 			c.execute(r)
 			done = 1
 		}
-		c.s.shed()
+		c.s.shedOutput()
 		c.reader.releaseLarge()
 		q.dequeue(done)
 	}

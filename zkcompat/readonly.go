@@ -19,7 +19,7 @@ const firstReadOnlySession = 0x7f << 56
 
 // readOnly reports whether the server is in read-only mode.
 func (s *Server) readOnly() bool {
-	return s.cfg.ReadOnly && (s.cfg.Alone || s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) > s.cfg.MinTimeout/2)
+	return s.cfg.ReadOnly && (s.cfg.Alone || s.cfg.Clock.Boot()-time.Duration(s.lastAckedReport.Load()) > s.cfg.MinTimeout/2)
 }
 
 // beginReadOnly completes a read-only handshake. It does not resume regular sessions: one may have

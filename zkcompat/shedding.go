@@ -19,7 +19,7 @@ func (s *Server) evictSlowClients(ctx context.Context) {
 		case <-s.outputFull:
 		}
 		for s.unsent.Load() > int64(s.cfg.MaxUnsent) {
-			s.shed()
+			s.shedOutput()
 			if s.closeSlowest(s.cfg.MaxUnsent, blockedClientsOnly) {
 				continue
 			}
@@ -32,8 +32,8 @@ func (s *Server) evictSlowClients(ctx context.Context) {
 	}
 }
 
-// shed enforces a hard limit of four times MaxUnsent, even if no client is blocked.
-func (s *Server) shed() {
+// shedOutput enforces a hard limit of four times MaxUnsent, even if no client is blocked.
+func (s *Server) shedOutput() {
 	for s.closeSlowest(4*s.cfg.MaxUnsent, anyClient) {
 	}
 }

@@ -11,7 +11,7 @@ import (
 // Only the Raft leader expires sessions, so each node reports to it which sessions it has heard from.
 // As in ZooKeeper, such a sign of life is called a touch. A client takes any response as proof that its
 // session is alive. While reports go unacknowledged, a node therefore first holds its responses back
-// (output.awaitLeaderLocked), and then closes its connections (sweep).
+// (output.awaitLeaderLocked), and then closes its connections (closeOnLeaderLoss).
 //
 // A session's lease (lease.Session) is the time before which the leader cannot expire it. Each acknowledged report
 // of the session extends that, and a ping gets its reply only if the lease lasts until the next ping.
@@ -40,7 +40,7 @@ func (r *TouchReport) add(session id.SessionID, lastSeen time.Duration) {
 // Touches makes a report. Every 200 ms is enough for the shortest session timeout.
 func (s *Server) Touches() TouchReport {
 	r := TouchReport{At: s.cfg.Clock.Boot()}
-	since := s.acked.Load()
+	since := s.lastAckedReport.Load()
 	s.treeMu.RLock()
 	defer s.treeMu.RUnlock()
 	for session, c := range s.bySession {
@@ -67,30 +67,30 @@ func (s *Server) AckTouches(r TouchReport) {
 		c.mu.Unlock()
 	}
 	for {
-		old := s.acked.Load()
-		if int64(r.At) <= old || s.acked.CompareAndSwap(old, int64(r.At)) {
+		old := s.lastAckedReport.Load()
+		if int64(r.At) <= old || s.lastAckedReport.CompareAndSwap(old, int64(r.At)) {
 			break
 		}
 	}
-	close(*s.acks.Swap(new(make(chan struct{}))))
+	close(*s.nextAck.Swap(new(make(chan struct{}))))
 }
 
 // leaderAcked reports whether an acknowledged touch report was sent, or c's session was attached,
 // within the given time.
 func (s *Server) leaderAcked(c *conn, within time.Duration) bool {
-	last := max(time.Duration(s.acked.Load()), c.attached)
+	last := max(time.Duration(s.lastAckedReport.Load()), c.attached)
 	//plant:pings return true
 	return s.cfg.IgnoreLeaderContact || s.cfg.Clock.Boot()-last <= within
 }
 
-// sweep closes connections when this node loses contact with the Raft leader, so that their clients
+// closeOnLeaderLoss closes connections when this node loses contact with the Raft leader, so that their clients
 // can move to another node before their sessions expire.
-func (s *Server) sweep(ctx context.Context) {
+func (s *Server) closeOnLeaderLoss(ctx context.Context) {
 	if s.cfg.IgnoreLeaderContact {
 		return
 	}
 	s.every(ctx, s.cfg.MinTimeout/20, func() {
-		if s.cfg.Clock.Boot()-time.Duration(s.acked.Load()) <= s.cfg.MinTimeout/3 {
+		if s.cfg.Clock.Boot()-time.Duration(s.lastAckedReport.Load()) <= s.cfg.MinTimeout/3 {
 			return
 		}
 		s.treeMu.RLock()

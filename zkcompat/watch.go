@@ -15,12 +15,13 @@ import (
 )
 
 // This file stores the watches and fires them. Server.apply calls fire for each event of a log entry, or
-// reset after a snapshot, with Server.treeMu locked for writing.
+// fireAfterSnapshot after a snapshot, with Server.treeMu locked for writing.
 //
-// A group member may see a path through its group's generation (Tree.GenerationZxid). Changes to the live znode then
-// leave its one-time watches armed. They fire when a new generation changes the path (the event ztree.Shown),
-// or when the session leaves its group (ztree.Left). Those events, like a snapshot, do not say what a client
-// has missed, so fireMissed derives it from the zxid at which each watch was set.
+// A consumer may see a path through its group's generation, a frozen copy of the members and topics that the coordinator
+// publishes (Tree.GenerationZxid). Changes to the live znode then leave its one-time watches armed. They fire when a
+// new generation changes the path (the event ztree.Shown), or when the session leaves its group (ztree.Left). Those
+// events, like a snapshot, do not say what a client has missed, so fireMissed derives it from the zxid at which each
+// watch was set.
 //
 // A client gets an event only if it may read the watched znode (permissions.may). The event of a single change also
 // requires that it may list the child that changed (permissions.mayNotify).
@@ -194,9 +195,9 @@ func (w *watches) persisting() (all []*conn) {
 	return all
 }
 
-// find reports whether c watches clientPath, a path including the chroot. It serves both checkWatches and
+// findOrDrop reports whether c watches clientPath, a path including the chroot. It serves both checkWatches and
 // removeWatches: with drop, it also removes the watch.
-func (w *watches) find(t table, c *conn, clientPath string, drop bool) bool {
+func (w *watches) findOrDrop(t table, c *conn, clientPath string, drop bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n, armed := c.armed[t][clientPath]
@@ -244,7 +245,7 @@ func missed(tr ztree.Tree, t table, path string, o ztree.Observer, zxid int64, a
 	case !ok:
 		return jute.NodeDeleted
 	case last > zxid:
-		return changed[t]
+		return changeEvents[t]
 	}
 	return 0
 }
@@ -440,25 +441,25 @@ func (s *Server) memberLeft(session id.SessionID) {
 	}
 }
 
-// reset rechecks all watches after a snapshot, which has no list of changes. Clients with
+// fireAfterSnapshot rechecks all watches after a snapshot, which has no list of changes. Clients with
 // persistent watches are disconnected, the only signal that makes them reread everything. So are
 // clients that await a znode that may have been created and deleted meanwhile.
-func (s *Server) reset(before ztree.Tree) {
+func (s *Server) fireAfterSnapshot(before ztree.Tree) {
 	for _, c := range s.watches.persisting() {
 		c.kill("this node installed a snapshot, so the client's persistent watches may have missed events")
 	}
 	for _, t := range []table{childTable, dataTable} {
 		for _, p := range s.watches.armedPaths(t) {
-			s.compare(t, p, before)
+			s.fireByComparison(t, p, before)
 			s.fireMissed(t, p, nil)
 		}
 	}
 }
 
-// compare fires the events that can only be derived from the tree before a snapshot. The clients stayed
+// fireByComparison fires the events that can only be derived from the tree before a snapshot. The clients stayed
 // connected, so they must see a deletion even if the znode was recreated. If neither tree has the znode, it
-// may have existed in between, so compare disconnects the clients that await its creation.
-func (s *Server) compare(t table, path string, before ztree.Tree) {
+// may have existed in between, so it disconnects the clients that await its creation.
+func (s *Server) fireByComparison(t table, path string, before ztree.Tree) {
 	was, had := before.Node(path, ztree.Observer{})
 	is, has := s.tree.Node(path, ztree.Observer{})
 	switch {

@@ -25,9 +25,9 @@ const (
 
 // planAdmin plans a request to the controller. ok is false for other writes.
 //
-// In a Plan, Path is the created path for the reply, Known an error code that counts as success, and Then a second
-// command that applies atomically with the first. Current makes the server catch up with the Raft leader and plan
-// again. A Plan without a command or a code is a successful no-op.
+// In a Plan, Path is the created path for the reply, ToleratedError a code that counts as success, and Then a second
+// command that applies atomically with the first. NeedsCurrentTree makes the server catch up with the Raft leader and
+// plan again. A Plan without a command or a code is a successful no-op.
 func (tr Tree) planAdmin(w Write) (p Plan, ok bool) {
 	topic, deletes := strings.CutPrefix(w.Path, deleteDir)
 	deletes = deletes && !strings.Contains(topic, "/")
@@ -36,7 +36,7 @@ func (tr Tree) planAdmin(w Write) (p Plan, ok bool) {
 		return refuse(statepb.Code_INVALID, "%s: a request to delete a topic cannot be sequential", w.Path), true
 	case creates && deletes:
 		p = command(&statepb.Command{Body: &statepb.Command_DeleteTopic{DeleteTopic: &statepb.DeleteTopic{Name: topic}}})
-		p.Path, p.Known = w.Path, statepb.Code_UNKNOWN_TOPIC // Kafka's controller ignores an unknown topic too
+		p.Path, p.ToleratedError = w.Path, statepb.Code_UNKNOWN_TOPIC // Kafka's controller ignores an unknown topic too
 		return p, true
 	case creates && strings.HasPrefix(w.Path, reassignPath+"/"):
 		if _, moving := tr.s.Znode(reassignPath); moving { // a child would outlast the request, and block the next
@@ -55,7 +55,7 @@ func (tr Tree) planAdmin(w Write) (p Plan, ok bool) {
 		return Plan{}, false
 	}
 	// These plans omit partitions that are missing or need no change, which a lagging view would get wrong.
-	p.Current = true
+	p.NeedsCurrentTree = true
 	return p, true
 }
 

@@ -14,6 +14,9 @@ import (
 // assignment from the same input, and learn of a change only when it is complete. A member's own registration is
 // always live, as is the whole tree for other clients. The functions named shown... return a znode as a
 // generation presents it.
+//
+// If the coordinator assigns the group's partitions, each member has a member view, which shows only that member and
+// its partitions. Tree.viewer returns the reader's entry in such a generation, and nil in any other.
 
 // GenerationZxid returns the zxid of the generation through which o sees path, or false if o sees the live
 // znode. In a generation, o's watches fire on the event Shown instead of on changes to the live znode.
@@ -71,8 +74,8 @@ func (tr Tree) Republished(o Observer) func(later Tree) bool {
 	}
 }
 
-// Unlimited reports whether the load gate does not apply to o: it is not a member of a group, the
-// gate is off, or its client library is unknown.
+// Unlimited reports whether o is exempt from the limit on reads per second: it is not a member of a group, the
+// group's gate state.GateLoad is off, or its client library is unknown.
 func (tr Tree) Unlimited(o Observer) bool {
 	unlimited := true
 	tr.s.GroupsOf(o.Session, func(group string) bool {

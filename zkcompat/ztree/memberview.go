@@ -13,6 +13,10 @@ import (
 // A member with a member view (state.MemberView) sees only itself in the member list, and only its
 // assigned partitions in each topic's znode. A change of its assignment is signalled as one change of
 // the member list, however many topics it involves. Its topics' znodes never fire a data event.
+//
+// The member views are stored in the group's published generation (state.ZooKeeperGroup, g below), in which each
+// member is a state.Shown. A member view's Assigned are the partitions that it shows, Revoking those that the member
+// has yet to release, and Target those that it should end up with. The Observer o is the reading session.
 
 // viewer returns o's member if that has a member view in g, or else nil.
 func (tr Tree) viewer(g *state.ZooKeeperGroup, o Observer) *state.Shown {

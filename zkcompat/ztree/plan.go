@@ -56,16 +56,16 @@ type Plan struct {
 	Text    string // human-readable reason for a rejection
 	// Coordinator: the command goes to the group coordinator, which may hold it, that is, delay its result.
 	Coordinator bool
-	// Moved means that the plan depends on metadata that may change. After STALE, replan from a
+	// ReplanIfStale means that the plan depends on metadata that may change. After STALE, replan from a
 	// newer tree.
-	Moved bool
-	// Current means that the command omits what the tree does not call for, so the tree must include
+	ReplanIfStale bool
+	// NeedsCurrentTree means that the command omits what the tree does not call for, so the tree must include
 	// every acknowledged write.
-	Current bool
+	NeedsCurrentTree bool
 	// Then, if not nil, must be applied atomically after Command, whose result is that of the write.
 	Then *statepb.Command
-	// Known is an error code that counts as success, as when deleting a missing topic.
-	Known statepb.Code
+	// ToleratedError is an error code that counts as success, as when deleting a missing topic.
+	ToleratedError statepb.Code
 	// Path is the path that a create returns if the command's result has none.
 	Path string
 	// Unchanged is the znode's Stat if the write is a no-op.

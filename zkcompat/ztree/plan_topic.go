@@ -123,8 +123,8 @@ func (tr Tree) planGrowth(w Write, t *state.Topic, assignments []*statepb.Assign
 	grow.NextVersion = w.Version + 1 // 0 for a write with version -1, which matches any
 	plan := command(&statepb.Command{Body: &statepb.Command_CreatePartitions{CreatePartitions: grow}})
 	// The command holds only the partitions from t.Partitions on. If another write adds partitions first, it
-	// is STALE, and Moved has the caller plan again from a newer view.
-	plan.Moved = true
+	// is STALE, and ReplanIfStale has the caller plan again from a newer view.
+	plan.ReplanIfStale = true
 	plan.length = length
 	return plan
 }

@@ -10,6 +10,10 @@ import (
 )
 
 // Tree is the znode tree of one state. It never changes; any goroutine may read it.
+//
+// Some znodes are stored in the metadata as such. Those of brokers, topics, configurations and offsets are rendered
+// from other metadata on each read. What a read returns depends on its Observer: a consumer sees its group's members
+// and topics as of the published generation, a snapshot that the methods named shown... present (generation.go).
 type Tree struct{ s *state.View }
 
 // New returns the znode tree of s.
@@ -292,7 +296,7 @@ func (tr Tree) offset(path string, reader Observer) (Node, bool) {
 	if !ok || !o.HasZnode() {
 		return Node{}, false
 	}
-	shown := o.ForNonMembers()
+	shown := o.ForNonMembers() // a client outside the group may see another offset than the members
 	if shown != o {
 		if _, isMember := tr.s.MemberOf(reader.Session, p.Group); isMember {
 			shown = o

@@ -77,7 +77,7 @@ func (m *machine) write(w ztree.Write) (statepb.Code, string) {
 		return plan.Code, plan.Text
 	}
 	r := m.apply(plan.Command)[0]
-	if r.Code == plan.Known {
+	if r.Code == plan.ToleratedError {
 		return statepb.Code_OK, ""
 	}
 	return r.Code, r.Text
