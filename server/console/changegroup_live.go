@@ -15,6 +15,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/livereset"
 )
 
+// A live reset moves the offsets of a group whose members keep running (package livereset). Its side says whose offsets:
+// those of the Kafka-protocol members, of the ZooKeeper-based consumers, or both.
+
 // liveResetWait leaves time for a last step within changeTimeout.
 const liveResetWait = changeTimeout - 5*time.Second
 

@@ -82,7 +82,7 @@ func (p *Pages) diagnose(r *http.Request) (*adminapi.Checkup, error) {
 	return d, nil
 }
 
-// doctorInput converts what examine has just collected. It has no clients, which the cluster page does not query.
+// doctorInput converts what examineCluster has just collected. It has no clients, which the cluster page does not query.
 func doctorInput(v *visit, b *clusterBody, reports []Report) doctor.Input {
 	in := doctor.Input{View: v.view, Self: v.node.Self(), Begun: v.now, Ended: time.Now(), Reports: doctorReports(reports), Stalls: b.stalls}
 	for _, r := range b.brokers {

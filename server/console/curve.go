@@ -8,6 +8,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/cluster/display"
 )
 
+// A Sample is one node's activity in an interval of sampleEvery (history.go). The [][]Sample parameters have one
+// series for each node, oldest first.
+
 // curve is a time-series chart, as SVG paths in a box of curveWide by curveHigh.
 type curve struct {
 	Line, Area string
@@ -33,18 +36,18 @@ type figure struct {
 // throughput is what clients wrote and read on all nodes.
 func throughput(of [][]Sample) []figure {
 	return []figure{
-		{"Produce throughput", "/s", sum(of, func(s Sample) int64 { return s.Written })},
-		{"Consume throughput", "/s", sum(of, func(s Sample) int64 { return s.Read })},
+		{"Produce throughput", "/s", chartTotal(of, func(s Sample) int64 { return s.Written })},
+		{"Consume throughput", "/s", chartTotal(of, func(s Sample) int64 { return s.Read })},
 	}
 }
 
 func storage(of [][]Sample) figure {
-	return figure{"Size of all replicas", "", sum(of, func(s Sample) int64 { return s.Stored })}
+	return figure{"Size of all replicas", "", chartTotal(of, func(s Sample) int64 { return s.Stored })}
 }
 
-// sum charts the total over all nodes. A sample counts until the node's next one, and bridges at
+// chartTotal charts the total over all nodes. A sample counts until the node's next one, and bridges at
 // most one missed sample.
-func sum(of [][]Sample, value func(Sample) int64) curve {
+func chartTotal(of [][]Sample, value func(Sample) int64) curve {
 	first, last := int64(0), int64(0)
 	for _, samples := range of {
 		for _, s := range samples {

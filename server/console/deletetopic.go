@@ -14,6 +14,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// The plan of a deletion is the preview that the visitor confirms, and its do function deletes the topic. If the facts
+// in its basis have changed by then, the visitor gets a new preview instead (change.go).
+
 var deleteTopic = change{name: "delete-topic", title: "Delete a topic", up: toTopic,
 	form: func(v *visit, s formValues) ([]input, error) {
 		_, err := topicNamed(v, s.get("topic"))

@@ -6,6 +6,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
+// This file shows the measurement that explains a group's lag. It has one report for each side: a group has one, or
+// two if its ZooKeeper-based consumers are separate from its Kafka-protocol members.
+
 // lagBody is the part of a group's page that the reader has to ask for, because it takes time to measure.
 type lagBody struct {
 	Name    string

@@ -12,6 +12,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
 )
 
+// A mirror copies topics into this cluster from another one, its source, until they are promoted to ordinary topics.
+// One that forwards also accepts writes here and passes them to the source, so that clients can move one at a time.
+
 var (
 	mirrorsPage = page{"GET /mirrors", "mirrors", limitConcurrency(showMirrors)}
 	mirrorPage  = page{"GET /mirrors/{mirror}", "mirror", limitConcurrency(showMirror)}

@@ -396,7 +396,7 @@ func TestDeniedPagesAreLogged(t *testing.T) {
 func TestSum(t *testing.T) {
 	a := []Sample{{At: 100, Written: 10}, {At: 101, Written: 20}, {At: 103, Written: 40}} // sample 102 is missing
 	b := []Sample{{At: 102, Written: 1}, {At: 103, Written: 1}}
-	c := sum([][]Sample{a, b}, func(s Sample) int64 { return s.Written })
+	c := chartTotal([][]Sample{a, b}, func(s Sample) int64 { return s.Written })
 	if c.Peak != 41 || c.Span != "last 5 minutes" {
 		t.Errorf("%+v", c)
 	}
@@ -406,17 +406,17 @@ func TestSum(t *testing.T) {
 	if !strings.HasSuffix(c.Line, fmt.Sprintf("L%.1f %.1f", curveWide, edge)) {
 		t.Errorf("the peak is not at the top right: %s", c.Line)
 	}
-	if first := sum([][]Sample{a[:1]}, func(s Sample) int64 { return s.Written }); !strings.Contains(first.Line, "L") {
+	if first := chartTotal([][]Sample{a[:1]}, func(s Sample) int64 { return s.Written }); !strings.Contains(first.Line, "L") {
 		t.Errorf("one sample draws nothing: %s", first.Line)
 	}
-	if empty := sum(nil, nil); empty.Line != "" {
+	if empty := chartTotal(nil, nil); empty.Line != "" {
 		t.Errorf("%+v", empty)
 	}
 	var hour []Sample
 	for at := range int64(1000) {
 		hour = append(hour, Sample{At: at + 1, Written: at})
 	}
-	if c := sum([][]Sample{hour}, func(s Sample) int64 { return s.Written }); c.Span != "last hour" || strings.Count(c.Line, "L") != samples {
+	if c := chartTotal([][]Sample{hour}, func(s Sample) int64 { return s.Written }); c.Span != "last hour" || strings.Count(c.Line, "L") != samples {
 		t.Errorf("%s, %d points", c.Span, strings.Count(c.Line, "L"))
 	}
 }

@@ -113,14 +113,14 @@ func unpack(
 			if r.Offset < from || !wanted(&r) {
 				continue
 			}
-			out = append(out, row(p.Partition, &r))
+			out = append(out, newRecordRow(p.Partition, &r))
 		}
 	}
 	return out, next, nil
 }
 
-// row copies the part of a record that the page can show, so that its batch is not retained.
-func row(partition int32, r *record.Record) recordRow {
+// newRecordRow copies the part of a record that the page can show, so that its batch is not retained.
+func newRecordRow(partition int32, r *record.Record) recordRow {
 	m := recordRow{
 		Partition: partition,
 		Offset:    r.Offset,

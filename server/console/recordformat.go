@@ -23,8 +23,8 @@ func beginning(p []byte) rawBytes {
 	return rawBytes{slices.Clone(p[:min(len(p), maxShownBytes)]), len(p)}
 }
 
-// shown is a byte string formatted for display.
-type shown struct {
+// formattedBytes is a byte string formatted for display.
+type formattedBytes struct {
 	Kind      string // text, json, hex, null or empty
 	Text      string
 	More      int64 // bytes that are left out
@@ -32,13 +32,13 @@ type shown struct {
 }
 
 // Short is the beginning, in one line.
-func (s shown) Short() string {
+func (s formattedBytes) Short() string {
 	line := strings.Join(strings.Fields(s.Text[:min(len(s.Text), summaryBytes)]), " ")
 	return strings.ToValidUTF8(line, "")
 }
 
 // decoded formats bytes using their schema, if they have one and are not truncated.
-func decoded(v *visit, subject string, of rawBytes, as string) shown {
+func decoded(v *visit, subject string, of rawBytes, as string) formattedBytes {
 	if as != "auto" || of.size == 0 || of.size > len(of.p) {
 		return readable(of, as)
 	}
@@ -52,27 +52,27 @@ func decoded(v *visit, subject string, of rawBytes, as string) shown {
 }
 
 // readable formats bytes as JSON, text or a hex dump.
-func readable(of rawBytes, as string) shown {
+func readable(of rawBytes, as string) formattedBytes {
 	p, more := of.p, int64(of.size-len(of.p))
 	switch {
 	case p == nil:
-		return shown{Kind: "null"}
+		return formattedBytes{Kind: "null"}
 	case len(p) == 0:
-		return shown{Kind: "empty"}
+		return formattedBytes{Kind: "empty"}
 	}
 	if as == "auto" && (p[0] == '{' || p[0] == '[') && more == 0 && depth(p) <= maxJSONDepth {
 		var b bytes.Buffer
 		if json.Indent(&b, p, "", "  ") == nil && b.Len() <= maxIndentGrowth*len(p) {
-			return shown{Kind: "json", Text: b.String()}
+			return formattedBytes{Kind: "json", Text: b.String()}
 		}
 	}
 	if as == "hex" || as == "auto" && !isText(p, more > 0) {
-		return shown{Kind: "hex", Text: strings.TrimSuffix(hex.Dump(p), "\n"), More: more}
+		return formattedBytes{Kind: "hex", Text: strings.TrimSuffix(hex.Dump(p), "\n"), More: more}
 	}
 	if more > 0 {
 		p = withoutSplitRune(p)
 	}
-	return shown{Kind: "text", Text: strings.ToValidUTF8(string(p), "\uFFFD"), More: int64(of.size - len(p))}
+	return formattedBytes{Kind: "text", Text: strings.ToValidUTF8(string(p), "\uFFFD"), More: int64(of.size - len(p))}
 }
 
 // withoutSplitRune drops the beginning of a character that truncation has left at the end of p.

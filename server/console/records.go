@@ -76,7 +76,7 @@ type recordRow struct {
 	Partition  int32
 	Offset     id.Offset
 	Time       string
-	Key, Value shown
+	Key, Value formattedBytes
 	Headers    []header
 	Left       int // headers that are not shown
 	raw        rawRecord
@@ -91,7 +91,7 @@ type rawRecord struct {
 
 type header struct {
 	Key   string
-	Value shown
+	Value formattedBytes
 }
 
 // showRecords reads as `barnabas consume --offset` does. It resolves the query to a start offset in each partition,

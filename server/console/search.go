@@ -179,7 +179,7 @@ func (s *search) scanBatch(b record.Batch) error {
 			s.offset = r.Offset + 1
 			s.Scanned++
 			if s.matcher.matches(&r) {
-				s.rows = append(s.rows, row(s.partition, &r))
+				s.rows = append(s.rows, newRecordRow(s.partition, &r))
 				s.Found++
 				if s.PageFull = s.Found%maxRecords == 0; s.PageFull {
 					return nil

@@ -100,7 +100,7 @@ func (s *searchText) matchesAny(p []byte, forms ...[]byte) bool {
 	})
 }
 
-// summaryOf returns at least the part of p that shown.Short displays, with the same spacing.
+// summaryOf returns at least the part of p that formattedBytes.Short displays, with the same spacing.
 func summaryOf(p []byte) []byte {
 	return bytes.Join(bytes.Fields(p[:min(len(p), summaryBytes)]), []byte(" "))
 }

@@ -13,6 +13,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// This file builds the list of topics. Their sizes need a request to every broker, so only those of the visible rows
+// are fetched, unless the list is sorted by size.
+
 var topicsPage = page{"GET /topics", "topics", limitConcurrency(showTopics)}
 
 type topicsBody struct {
@@ -124,7 +127,7 @@ func findStored(v *visit, rows []topicRow) {
 }
 
 // askSizes requests replica sizes from all live brokers and passes them to visitSize, serially. It
-// returns false if the user may not describe the cluster.
+// returns false if the user may not describe the cluster. It adds to v.partitions, which slows the page's refresh.
 func askSizes(v *visit, topics []string, visitSize func(replica, int64)) (may bool) {
 	if !v.mayDescribeCluster() {
 		return false

@@ -21,7 +21,7 @@ var zookeeperPage = page{"GET /zookeeper", "zookeeper", limitConcurrency(showZoo
 type zookeeperBody struct {
 	Path     string
 	Steps    []step // from the root to the node
-	Data     shown
+	Data     formattedBytes
 	Hidden   bool // the visitor may not read it
 	Facts    []fact
 	Children *list[string]

@@ -20,7 +20,8 @@ import (
 
 // This file serves certificate requests and passes the CA key among the voters. A member proves its identity
 // with its present certificate, and a joining node with certRequest.Proof, which shows that it has a join
-// token.
+// token. Of a node's keys (trust.Keys), Signs means that they include the current CA's key, the signer, and Foreign
+// that the operator supplies them. PlainSpoken marks a cluster that is still enabling TLS.
 
 // admit serves the request of a joining node, forwarding it to the Raft leader if this node cannot
 // sign. A caller with an invalid token gets no response.

@@ -16,6 +16,10 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
+// A join token is a short-lived secret with which a node obtains a certificate from a member. A named token is bound to
+// one data directory, and lets that member rejoin. Of a node's keys (trust.Keys), Foreign means that the operator supplies
+// them, First that the node has issued its own certificate at bootstrap, and Signs that they include the CA's key.
+
 // Obtain obtains a certificate with the join token, unless this node has a valid one.
 // It tries the nodes of barnabas.join and the known Raft members until one signs, the cluster rejects the token,
 // or the node registers with the certificate that it has. The token is never sent: the request has a proof of its
@@ -27,7 +31,7 @@ func (cm *Manager) Obtain(ctx context.Context) error {
 	}
 	// A token may stay in the configuration long after its use, so its secret is not examined unless it is needed.
 	_, fingerprint, _ := strings.Cut(text, ".")
-	if cm.certified(ctx, fingerprint) {
+	if cm.awaitCertified(ctx, fingerprint) {
 		return nil
 	}
 	token, err := trust.ParseToken(text)
@@ -97,11 +101,11 @@ func (cm *Manager) newToken(a *trust.Authority, of id.DirectoryID) string {
 	return a.Token(ends, of).Text()
 }
 
-// certified reports whether this node has a valid certificate. On an existing member it blocks
+// awaitCertified reports whether this node has a valid certificate. On an existing member it blocks
 // until the node registers or a peer reports that it was unregistered.
 // fingerprint identifies the CA that issued the join token. A certificate from the cluster counts only if this
 // node trusts that CA.
-func (cm *Manager) certified(ctx context.Context, fingerprint string) bool {
+func (cm *Manager) awaitCertified(ctx context.Context, fingerprint string) bool {
 	switch k := cm.Cluster.Keys(); {
 	case k == nil || !k.Foreign && !k.Trusts(fingerprint):
 		return false

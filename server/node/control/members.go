@@ -13,7 +13,8 @@ import (
 )
 
 // Quorum.Run calls these methods in each round, to keep the Raft configuration in step with the
-// registered brokers. A step that fails is tried again in a later round.
+// registered brokers. A step that fails is tried again in a later round. In a memberStatus, from the round's
+// survey of the members, live is what the metadata says, and answers means that the member has responded.
 
 func address(host string, port int32) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))

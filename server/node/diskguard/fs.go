@@ -10,8 +10,9 @@ import (
 	"github.com/barnabas-mq/barnabas/internal/base/vfs"
 )
 
-// This file routes the methods of vfs.FS, vfs.File and vfs.Volume through run.
-// An open file keeps the access under which it was opened, so it stays unusable after Resume.
+// This file routes the methods of vfs.FS, vfs.File and vfs.Volume through run, which executes an operation on
+// another goroutine and abandons it if its directory is failed (diskguard.go). An access permits operations until that
+// failure. An open file keeps the access under which it was opened, so it stays unusable after Resume.
 
 func onPath[T any](g *FS, path string, op func(string) (T, error), release func(T)) (T, error) {
 	d := g.Dir(path)

@@ -22,20 +22,24 @@ import (
 	"github.com/barnabas-mq/barnabas/server/node/peers"
 )
 
+// Nodes exchange their Values, the settings that should be equal on all of them, so that a new node with laxer ones is
+// refused and other differences are logged. A cluster that was migrated from Kafka keeps some of Kafka's defaults
+// (Defaults), which a new node inherits here.
+
 const (
 	// methodOwn returns the Values of the callee's configuration file as JSON.
 	methodOwn = "settings.own"
 	// methodKept returns the callee's Defaults as a JSON object.
 	methodKept = "settings.kept"
-	// methodSurvey takes the broker ID that a new node asks for, and returns a survey. Both are JSON.
+	// methodSurvey takes the broker ID that a new node asks for, and returns a clusterSettings. Both are JSON.
 	methodSurvey = "settings.survey"
 )
 
 // keySecured is in the Values of a node for which config.Config.IsSecuredBroker holds. No rule compares it.
 const keySecured = "barnabas.secured"
 
-// survey is what a new node compares itself with.
-type survey struct {
+// clusterSettings is what a new node compares itself with.
+type clusterSettings struct {
 	Members []Member          `json:"members"`
 	Dynamic Values            `json:"dynamic"` // the values that will override the new node's file
 	Kept    map[string]string `json:"kept"`    // see Defaults
@@ -152,10 +156,10 @@ func (s *Service) handleSurvey(ctx context.Context, _ peer.Peer, payload []byte)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(survey{members, dynamicValues(s.View().BrokerSources(wanted, nil)), kept})
+	return json.Marshal(clusterSettings{members, dynamicValues(s.View().BrokerSources(wanted, nil)), kept})
 }
 
-func (s *Service) surveyThrough(ctx context.Context, seed peer.Target) (found survey, err error) {
+func (s *Service) surveyThrough(ctx context.Context, seed peer.Target) (found clusterSettings, err error) {
 	response, err := s.Cluster.Call(ctx, seed, methodSurvey, fmt.Appendf(nil, "%d", s.Config.NodeID))
 	if err == nil {
 		err = json.Unmarshal(response, &found)

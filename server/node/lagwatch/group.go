@@ -13,7 +13,9 @@ import (
 )
 
 // This file supplies package lag, which explains why a group lags, with a group's sides and their fetches.
-// The detector follows only one side of each group (sides.go), so only that side has a history.
+// The sides are its ZooKeeper-based and its Kafka-protocol members, and a sender is a class of clients whose fetches
+// can be a member's. The detector of stalls follows only one side of each group (sides.go), so only that side
+// has a history.
 
 // Side is a group whose sides are shared, or one of its separate sides, as package lag measures it.
 type Side struct {

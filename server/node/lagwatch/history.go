@@ -12,7 +12,8 @@ import (
 
 // This file records the recent high watermarks and commits of the partitions that are led here (lag.History), from
 // which package lag explains a group's lag. A mark is an offset with the time at which it was reached. The history is in
-// memory only: up to lag.MaxEnds marks for each partition that is read, and lag.MaxCommits for each position.
+// memory only: up to lag.MaxEnds marks for each partition that is read, and lag.MaxCommits for each position,
+// which is a group's progress in one partition. The detector (stalls.go) updates it with each periodic sample.
 
 const (
 	// forgetAfter is how long a group without members, and a partition without readers, are still recorded.

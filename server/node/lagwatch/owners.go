@@ -11,6 +11,9 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state"
 )
 
+// A fetch does not name its group. This file finds the member that owns each partition, and the senders whose fetches
+// can be that member's. A sender is a class of clients that is recognized by client ID, by address or by both.
+
 // Owner is the member to which a partition is assigned, or which has claimed it in ZooKeeper, as brokers name it to
 // each other.
 type Owner struct {

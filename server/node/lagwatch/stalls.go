@@ -13,7 +13,8 @@ import (
 
 // Each broker gives the verdict on the partitions that it leads (verdict.go). This file collects an owner's progress
 // for that. An Owner is one stream (thread) of a member. Progress at this broker counts for the whole member, but
-// other brokers are asked about the Owner.
+// other brokers are asked about the Owner. A position is a group's progress in one partition, a move is a fetch or a
+// commit of a new offset, and a sample is this broker's periodic reading of its replicas and their fetches.
 
 // askAfter is when the other brokers are first asked about an idle owner. It leaves time for failed requests.
 const askAfter = stalledAfter / 2

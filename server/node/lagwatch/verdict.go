@@ -13,7 +13,8 @@ import (
 
 // This file has the only rules by which a partition of a group with members is stalled (position.verdict). They look
 // at the owner's progress in all of its partitions, because a client with a backlog drains one at a time. Times are
-// values of moment.now, and 0 means never.
+// values of moment.now, and 0 means never. A sample is a periodic reading of the logs and fetches, and a position's
+// reader names the member that owns its partition (owners.go).
 
 const (
 	// stalledAfter exceeds the 60 s between a JVM consumer's automatic commits. A slow consumer with a full
