@@ -57,7 +57,8 @@ func (d *demo) produce(ctx context.Context, in *input) (s produceSummary, err er
 	if err := errors.Join(exitErr, feedErr, ackErr); err != nil {
 		return s, fmt.Errorf("produce: %w\n%s", err, tail(p))
 	}
-	return s, json.Unmarshal(summary.Bytes(), &s)
+	err = json.Unmarshal(summary.Bytes(), &s)
+	return s, err
 }
 
 // recordAck enters a line of the producer's acks in the ledger.

@@ -47,7 +47,8 @@ func (cm *Manager) Recertify(ctx context.Context) (away []string, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("the Raft leader: %w", err)
 	}
-	return away, json.Unmarshal(answer, &away)
+	err = json.Unmarshal(answer, &away)
+	return away, err
 }
 
 func (cm *Manager) handleRecertify(ctx context.Context, _ peer.Peer, _ []byte) ([]byte, error) {

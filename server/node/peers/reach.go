@@ -104,7 +104,8 @@ func (nw *Network) ProbeFrom(ctx context.Context, at id.DirectoryID, others []ra
 	if err != nil {
 		return r, err
 	}
-	return r, json.Unmarshal(b, &r)
+	err = json.Unmarshal(b, &r)
+	return r, err
 }
 
 // BrokenLinks describes each live peer that cannot dial this node, or that this node cannot call.
