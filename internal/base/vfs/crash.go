@@ -94,9 +94,8 @@ func (cl *crasher) file(n, out *node) {
 	} else if now > size && cl.c.Keep > 0 {
 		size += cl.rng.Int64N((now-size)/unit+1) * unit
 	}
-	old := n.syncedContent()
 	out.data = make([]byte, size)
-	copy(out.data, old)
+	n.copySynced(out.data)
 	mayTear := cl.c.Torn
 	for start := int64(0); start < size; start += unit {
 		end := min(start+unit, size, int64(len(n.data)))
@@ -120,14 +119,13 @@ func (cl *crasher) file(n, out *node) {
 	out.syncedSize, out.syncedMtime = size, out.mtime
 }
 
-// syncedContent is the file as the last Sync left it.
-func (n *node) syncedContent() []byte {
-	out := make([]byte, n.syncedSize)
+// copySynced copies as much as fits of the file, as the last Sync left it, to a buffer of zeros.
+func (n *node) copySynced(out []byte) {
+	out = out[:min(int64(len(out)), n.syncedSize)]
 	copy(out, n.data)
 	for page, content := range n.before {
-		copy(out[page*pageSize:], content)
+		copy(out[min(page*pageSize, int64(len(out))):], content)
 	}
-	return out
 }
 
 // dirty says whether any page in [start, end) was changed since the last sync.
