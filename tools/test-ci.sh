@@ -80,7 +80,14 @@ stage_of_tests() {
 }
 
 # The race detector needs cgo. The programs that tests build do not, and so share the build cache of `make build`.
-race_stage() { CGO_ENABLED=1 test_stage "$@" -race '-exec=env CGO_ENABLED=0'; }
+# The arithmetic of TLS handshakes is not instrumented. It works on its callers' values, and took a third of the time.
+race_stage() {
+	local package uninstrumented=()
+	for package in edwards25519 nistec mlkem bigmod sha3; do
+		uninstrumented+=("-gcflags=crypto/internal/fips140/$package/...=-race=false -dwarf=false")
+	done
+	CGO_ENABLED=1 test_stage "$@" -race "${uninstrumented[@]}" '-exec=env CGO_ENABLED=0'
+}
 
 if [ "$mode" = --race-clusters ]; then
 	race_stage "other clusters with the race detector" "$other_clusters" -p=2 -parallel=1 -timeout=90m -skip="$real_time"
