@@ -67,7 +67,11 @@ func keySet(t testing.TB, all ...provider) []byte {
 
 func write(t testing.TB, file string, text []byte) {
 	t.Helper()
-	if err := os.WriteFile(file, text, 0o600); err != nil {
+	// A refresh may be due at the same instant, and must not find half a file.
+	if err := os.WriteFile(file+".new", text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(file+".new", file); err != nil {
 		t.Fatal(err)
 	}
 }
