@@ -3,9 +3,7 @@ package connect
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -51,10 +49,9 @@ func DeleteWholeGroups(ctx context.Context, cl *kgo.Client, groups []string) (ka
 	}
 }
 
-func isConnectionFailure(err error) bool {
-	_, isNetwork := errors.AsType[*net.OpError](err)
-	return isNetwork || err != nil && kgo.IsRetryableBrokerErr(err)
-}
+// isConnectionFailure reports whether kgo would retry after err. It does not after a refused dial, so that a wrong
+// address is reported at once.
+func isConnectionFailure(err error) bool { return err != nil && kgo.IsRetryableBrokerErr(err) }
 
 // deleteAtCoordinators sends one request to each coordinator. It puts the groups' responses into results, and returns
 // the errors of the groups that got none.

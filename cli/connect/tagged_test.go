@@ -1,9 +1,14 @@
 package connect
 
 import (
+	"context"
 	"errors"
+	"net"
+	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,6 +77,26 @@ func TestGroupDeletionIsTaggedAndRetried(t *testing.T) {
 		if got[group].Err != nil {
 			t.Errorf("%s: %v", group, got[group].Err)
 		}
+	}
+}
+
+func TestGroupDeletionDoesNotRetryARefusedAddress(t *testing.T) {
+	refuse := func(context.Context, string, string) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+	}
+	var retries atomic.Int32
+	backoff := func(tries int) time.Duration {
+		retries.Store(max(retries.Load(), int32(tries-1)))
+		return 0
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:1"), kgo.Dialer(refuse), kgo.RetryBackoffFn(backoff))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	_, err = DeleteWholeGroups(t.Context(), cl, []string{"g"})
+	if !errors.Is(err, syscall.ECONNREFUSED) || retries.Load() > 1 { // kgo asks for a second broker
+		t.Errorf("%v after %d retries", err, retries.Load())
 	}
 }
 
