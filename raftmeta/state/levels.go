@@ -132,7 +132,3 @@ const (
 
 // ReadLeaseLevel lets the Raft leader serve reads on a lease, because every successor waits for its end.
 const ReadLeaseLevel = release012Level
-
-// WholeGroupTagLevel ends the rule that a client ID makes DeleteGroups delete offsets in ZooKeeper. The console of
-// every node then asks for that with a tag.
-const WholeGroupTagLevel = release012Level

@@ -8,7 +8,6 @@ import (
 
 	"github.com/barnabas-mq/barnabas/internal/cluster/kafkaext"
 	"github.com/barnabas-mq/barnabas/raftmeta/acl"
-	"github.com/barnabas-mq/barnabas/raftmeta/state"
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
@@ -27,7 +26,7 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
 	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(req.Groups))
 	v := h.deps.Views.View()
-	wholeGroup := c.wholeGroup || v.Level() < state.WholeGroupTagLevel && deletesWholeGroupsUntagged(c.clientID)
+	wholeGroup := c.wholeGroup || deletesWholeGroupsUntagged(c.clientID)
 	each(len(req.Groups), func(i int) {
 		out := kmsg.NewDeleteGroupsResponseGroup()
 		out.Group = req.Groups[i]
@@ -41,8 +40,8 @@ func (h *groupHandlers) deleteGroups(ctx context.Context, c *call, req *kmsg.Del
 	return resp
 }
 
-// deletesWholeGroupsUntagged recognizes the tools of 0.11.0, which send no tag. During a rolling upgrade they must
-// get the same result from every coordinator.
+// deletesWholeGroupsUntagged recognizes the tools of 0.11.0, which send no tag. They report the whole group
+// as deleted, so an offset that stayed would make its next consumer skip records.
 func deletesWholeGroupsUntagged(clientID string) bool {
 	return clientID == kafkaext.CLIID || clientID == kafkaext.ConsoleID || clientID == kafkaext.VerifierID
 }

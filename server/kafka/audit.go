@@ -74,10 +74,9 @@ func (c *call) detectReset(v *state.View, cmd *statepb.CommitOffsets) bool {
 }
 
 // declaresReset reports whether an OffsetCommit has kafkaext.ResetTag, or comes from a tool that cannot send it: Java's
-// admin client under its default ID, or the command line in a version without tags, such as v0 for ZooKeeper.
+// admin client under its default ID, and the command line of 0.11.0, or in a version without tags.
 func (c *call) declaresReset() bool {
-	const firstTagged = 8
-	return c.taggedReset || strings.HasPrefix(c.clientID, "adminclient-") || c.version < firstTagged && c.clientID == kafkaext.CLIID
+	return c.taggedReset || strings.HasPrefix(c.clientID, "adminclient-") || c.clientID == kafkaext.CLIID
 }
 
 // recordChanges adds changes that are no commands to the history.

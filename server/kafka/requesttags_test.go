@@ -11,8 +11,8 @@ import (
 	"github.com/barnabas-mq/barnabas/raftmeta/state/statepb"
 )
 
-func TestOnlyTheTagDeletesOffsetsInZooKeeper(t *testing.T) {
-	const upgrading, upgraded = state.WholeGroupTagLevel - 1, state.WholeGroupTagLevel
+func TestWhichDeletionsOfAGroupIncludeItsOffsetsInZooKeeper(t *testing.T) {
+	const upgrading, upgraded = state.MaxLevel - 1, state.MaxLevel
 	for name, test := range map[string]struct {
 		level           uint32
 		clientID        string
@@ -22,7 +22,7 @@ func TestOnlyTheTagDeletesOffsetsInZooKeeper(t *testing.T) {
 		"tag during an upgrade":    {upgrading, "app", true, true},
 		"no tag":                   {upgraded, "app", false, false},
 		"no tag during an upgrade": {upgrading, "app", false, false},
-		"client ID":                {upgraded, kafkaext.CLIID, false, false},
+		"0.11.0's, afterwards":     {upgraded, kafkaext.CLIID, false, true},
 		"0.11.0's command line":    {upgrading, kafkaext.CLIID, false, true},
 		"0.11.0's console":         {upgrading, kafkaext.ConsoleID, false, true},
 	} {
@@ -55,7 +55,7 @@ func TestOnlyTheTagDeletesOffsetsInZooKeeper(t *testing.T) {
 	}
 }
 
-func TestResetIsDeclaredByTagWhereTheVersionHasTags(t *testing.T) {
+func TestWhichCommitsDeclareAReset(t *testing.T) {
 	for _, test := range []struct {
 		version       int16
 		clientID      string
@@ -63,7 +63,7 @@ func TestResetIsDeclaredByTagWhereTheVersionHasTags(t *testing.T) {
 	}{
 		{8, "app", true, true},
 		{8, "app", false, false},
-		{8, kafkaext.CLIID, false, false},
+		{8, kafkaext.CLIID, false, true},
 		{0, kafkaext.CLIID, false, true},
 		{0, "app", false, false},
 		{8, "adminclient-1", false, true},
