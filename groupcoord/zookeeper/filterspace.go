@@ -8,6 +8,10 @@ import (
 // A small registration with a filter produces a generation that lists every topic. That counts toward
 // max.metadata.bytes only once published, and thousands of groups could register in the meantime,
 // so the space is reserved on admission.
+//
+// A generation is the list of members and topics that a group's consumers are shown for one rebalance. rq.gen is
+// the published one, and its row is what the metadata stores of it. rq.live.want is the one that the current
+// registrations call for.
 
 // filters tracks the groups that have reserved metadata space.
 type filters struct {
@@ -32,7 +36,8 @@ func (f *filters) bytesWithAnother(v *state.View) int {
 // listsAllTopics reports whether the published generation is already charged for a filter.
 func (gn *generation) listsAllTopics() bool { return gn.row != nil && gn.row.AllTopics }
 
-// checkFilterSpace returns why a registration with a filter does not fit in the metadata, or "".
+// checkFilterSpace returns why a registration with a filter does not fit in the metadata, or "". h is the
+// consumer's request to create its registration znode, and h.reg is that znode, parsed.
 func (rq *requests) checkFilterSpace(h *parked) string {
 	f := &rq.filters
 	isAccountedFor := rq.gen.listsAllTopics() || f.reserved[rq.name]
@@ -45,13 +50,12 @@ func (rq *requests) checkFilterSpace(h *parked) string {
 	return ""
 }
 
-// admit proposes a registration, reserving space if it has a filter.
-func (rq *requests) admit(h *parked) {
-	if h.reg.ok && hasFilter(h.reg.reg) {
+// reserveFilterSpace reserves space for a registration that is about to be proposed, if it has a filter.
+func (rq *requests) reserveFilterSpace(znode *parsed) {
+	if znode.ok && hasFilter(znode.reg) { // ok: its data is a valid registration
 		rq.filterPendingUntil = rq.Now + pendingJoinTimeout
 		rq.updateFilterReservation()
 	}
-	rq.proposeRequest(h)
 }
 
 // updateFilterReservation makes, keeps or releases the group's reservation. That lasts until the generation is

@@ -86,6 +86,12 @@ func (rq *requests) park(list *[]*parked, h *parked) {
 	rq.inFlight.startWaiting(h)
 }
 
+// admit proposes a registration, reserving metadata space if it has a filter.
+func (rq *requests) admit(h *parked) {
+	rq.reserveFilterSpace(&h.reg)
+	rq.proposeRequest(h)
+}
+
 func (rq *requests) proposeRequest(h *parked) {
 	rq.inFlight.beginProposal(h)
 	rq.Do(core.Action{Request: h.req.ID, Propose: h.proposal})
