@@ -6,6 +6,10 @@ import (
 )
 
 // transactionsTables are written only by transactionsOwner.
+//
+// staged holds the offsets that an open transaction has sent for a group, which take effect only if it commits.
+// markers lists the partitions that have yet to write the commit or abort marker of a transaction. A transaction does
+// not wait for a deleted topic, so keptMarkers holds the outcome for its partitions, in case it is undeleted.
 type transactionsTables struct {
 	transactions table[*Transaction] // by transactional ID; the index has the Unfinished ones
 	staged       table[*staged]      // by keyName(group) and transactional ID; only while it is Ongoing
@@ -16,13 +20,16 @@ type transactionsTables struct {
 // transactionsOwner owns producer IDs, transactional IDs and what their transactions have pending.
 // The state transitions are listed in transactions_commands.go.
 type transactionsOwner struct {
-	*applying
+	*applying // the Raft entry that is being applied, and read access to the whole state
 	*transactionsTables
 
+	// Other tables are written through their owners.
 	topicsOwner interface {
+		// commitToDeleted commits a staged offset whose topic is deleted but can be undeleted.
 		commitToDeleted(group string, o stagedOffset, zx id.ZXID) bool
 	}
 	znodesOwner interface {
+		// touchRendered records a change of a built-in znode whose data is computed when it is read.
 		touchRendered(path string, zx id.ZXID)
 	}
 	offsetsOwner interface {
