@@ -3,5 +3,6 @@
 //
 // A tag in the request selects what a request does. The client ID selects only what a response contains, because
 // the same requests are also sent in versions without tags, and by mirrors of other releases. It decides an effect
-// only where no tag can: for OffsetCommit before version 8, and for DeleteGroups while nodes of 0.11.0 may be running.
+// only where no tag can: whether an OffsetCommit is recorded as a reset, and whether a DeleteGroups of barnabas
+// 0.11.0's tools includes the offsets in ZooKeeper.
 package kafkaext
