@@ -3,7 +3,9 @@ package connect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -49,9 +51,21 @@ func DeleteWholeGroups(ctx context.Context, cl *kgo.Client, groups []string) (ka
 	}
 }
 
-// isConnectionFailure reports whether kgo would retry after err. It does not after a refused dial, so that a wrong
-// address is reported at once.
-func isConnectionFailure(err error) bool { return err != nil && kgo.IsRetryableBrokerErr(err) }
+// coordinatorError is the failure of a request to a coordinator that the cluster has named.
+type coordinatorError struct{ error }
+
+func (e coordinatorError) Unwrap() error { return e.error }
+
+// isConnectionFailure reports whether kgo would retry after err. A coordinator that refuses a connection may just have
+// died. If the search for it is refused, the address is probably wrong, and that is reported at once.
+func isConnectionFailure(err error) bool {
+	_, atCoordinator := errors.AsType[coordinatorError](err)
+	_, isNetwork := errors.AsType[*net.OpError](err)
+	if atCoordinator && isNetwork {
+		return true
+	}
+	return kgo.IsRetryableBrokerErr(err)
+}
 
 // deleteAtCoordinators sends one request to each coordinator. It puts the groups' responses into results, and returns
 // the errors of the groups that got none.
@@ -73,7 +87,7 @@ func deleteAtCoordinators(ctx context.Context, cl *kgo.Client, groups []string, 
 		resp, err := req.RequestWith(ctx, cl.Broker(int(coordinator)))
 		if err != nil {
 			for _, name := range names {
-				failures[name] = err
+				failures[name] = coordinatorError{err}
 			}
 			continue
 		}

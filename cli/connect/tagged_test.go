@@ -100,6 +100,24 @@ func TestGroupDeletionDoesNotRetryARefusedAddress(t *testing.T) {
 	}
 }
 
+func TestWhichFailuresOfAGroupDeletionAreRetried(t *testing.T) {
+	refused := &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+	for name, c := range map[string]struct {
+		err  error
+		want bool
+	}{
+		"the coordinator refuses":        {coordinatorError{refused}, true},
+		"the search for it is refused":   {refused, false},
+		"another error of a coordinator": {coordinatorError{errors.New("unsupported version")}, false},
+		"a closed connection":            {net.ErrClosed, true},
+		"no failure":                     {nil, false},
+	} {
+		if got := isConnectionFailure(c.err); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
 func TestGroupDeletionWorksInVersionsWithoutTags(t *testing.T) {
 	_, cl := fakeKafka(t, kgo.MaxVersions(kversion.V1_1_0()))
 	if err := CommitReset(t.Context(), cl, "g", offsetsIn("t")); err != nil {
