@@ -70,6 +70,24 @@ test_stage() {
 	[ -z "$2" ] || stage "$1" tools/gotest.sh -count=1 -timeout=45m "${@:3}" $2
 }
 
+# test_beside NAME PACKAGES FLAG... starts tests at the lowest priority. They must not depend on real time.
+# finish_test_beside waits for them, as a stage that prints their output.
+test_beside() {
+	beside_name=$1 beside_pid=
+	[ -n "$2" ] || return 0
+	beside_log=$(mktemp)
+	nice -n 19 tools/gotest.sh -count=1 -timeout=45m "${@:3}" $2 >"$beside_log" 2>&1 &
+	beside_pid=$!
+}
+finish_test_beside() { [ -z "$beside_pid" ] || stage "rest of the $beside_name" await_test_beside; }
+await_test_beside() {
+	local status=0
+	wait "$beside_pid" || status=$?
+	cat "$beside_log"
+	rm "$beside_log"
+	return $status
+}
+
 # stage_of_tests NAME PACKAGES TESTS FLAG... links only the packages that have one of the tests.
 stage_of_tests() {
 	local package having=
@@ -101,8 +119,9 @@ race_stage "concurrent unit tests" "$racing" -p=3 -skip="^($repetitive)\$"
 stage_of_tests "repetitive unit tests" "$racing" "$repetitive" -p=3
 stage_of_tests "clusters with many clients" "$clusters" "$on_many_processes" -p=1 -parallel=1
 stage_of_tests "clusters of processes" "$clusters" "$on_processes" -p=3 -parallel=1 -skip="$ran_clusters"
-# Each cluster in virtual time keeps a core busy, so only two run at once.
-test_stage "simulations" "$exploring" -parallel=2
+# Each cluster in virtual time keeps a core busy. The failover tests take longest, so the simulations get what they leave.
+test_beside "simulations" "$exploring" -parallel=2
 race_stage "failover and groups" "$racing_clusters" -p=2 -parallel=1 -skip="$real_time"
+finish_test_beside
 test_stage "other clusters in virtual time" "$other_clusters" -p=3 -parallel=1 -skip="$real_time"
 report_stages
