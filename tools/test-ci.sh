@@ -29,7 +29,8 @@ repetitive+='|TestResponsesLikeKafka111|TestLockStep|TestZnodeACLsMatchZooKeeper
 source tools/process-tests.sh
 
 # The slowest packages start first, so that none runs alone at the end.
-[ $# != 0 ] || set -- server/kafka zkcompat cli raftmeta partition partition/log integration/test/failover integration/test/groups ...
+[ $# != 0 ] || set -- partition server/kafka zkcompat raftmeta partition/internal/journal \
+	cli transfer/migrate transfer/migrate/switchover partition/log raftmeta/state integration/test/failover integration/test/groups ...
 packages=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' "${@/#/./}" | sed "s|^$(go list -m)|.|")
 [ -n "$packages" ] || { echo "test-ci: every test in $* needs a build tag: see docs/dev/TESTING.md" >&2; exit 2; }
 
