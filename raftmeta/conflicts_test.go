@@ -263,6 +263,10 @@ func TestLostVotersDoNotUndoARecovery(t *testing.T) {
 	c.until("all nodes follow the same leader", func() bool {
 		return !slices.ContainsFunc(c.up(), func(o *testNode) bool { return o.Leader().ID == "" || o.Leader() != c.node(recovered).Leader() })
 	})
+	// A heartbeat does not show a log, so that may still be the lost voters' leader, whose writes are set aside.
+	c.until("every node has the recovered metadata", func() bool {
+		return !slices.ContainsFunc(c.up(), func(o *testNode) bool { return len(o.View().Recoveries()) == 0 })
+	})
 	c.check()
 }
 
