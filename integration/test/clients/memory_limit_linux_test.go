@@ -75,7 +75,7 @@ func TestMemoryLimitWithLaggingOldConsumers(t *testing.T) {
 	}
 	fixture.AwaitSums(t, c.Nodes, map[string]float64{
 		"barnabas_memory_limit_bytes": limit, "go_gc_gomemlimit_bytes": 416 << 20,
-		"barnabas_memory_pool_size_bytes": 276 << 20, // the pools of docs/reference/metrics.md, without compaction
+		"barnabas_memory_pool_size_bytes": 284 << 20, // the pools of docs/reference/metrics.md, without compaction
 	})
 }
 
