@@ -36,6 +36,7 @@ func (s *scenario) command(h *reference.Host, step string, extra ...string) *exe
 		fallthrough
 	case "check":
 		args = append(args, "--override", fmt.Sprint("cluster.port=", h.Ports.Cluster), "--override", fmt.Sprint("admin.port=", h.Ports.Admin))
+		args = append(args, s.authorizerOverrides(h)...)
 	case "switch":
 		args = append(args, "--no-supervisor", "--state-dir", filepath.Join(h.Dir, "switch"), fmt.Sprint("--port=", s.switchPort))
 		fallthrough

@@ -74,14 +74,30 @@ func (s *security) properties(h *reference.Host) []string {
 	if s == nil {
 		return nil
 	}
+	return append(authorizerSettings(s.release), "listeners=PLAINTEXT://"+h.Addr(h.Ports.Kafka)+",SASL_SSL://"+h.Addr(h.Ports.Secure),
+		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
+		"ssl.keystore.type=PKCS12", "ssl.keystore.location="+filepath.Join(s.dir, "keystore.p12"), "ssl.keystore.password="+storePassword,
+		"ssl.truststore.type=PKCS12", "ssl.truststore.location="+filepath.Join(s.dir, "truststore.p12"), "ssl.truststore.password="+storePassword)
+}
+
+func authorizerSettings(release reference.Release) []string {
 	authorizer := "kafka.security.auth.SimpleAclAuthorizer"
-	if s.release.AtLeast("2.8.2") {
+	if release.AtLeast("2.8.2") {
 		authorizer = "kafka.security.authorizer.AclAuthorizer"
 	}
-	return []string{"listeners=PLAINTEXT://" + h.Addr(h.Ports.Kafka) + ",SASL_SSL://" + h.Addr(h.Ports.Secure),
-		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512", "authorizer.class.name=" + authorizer, "super.users=User:ANONYMOUS",
-		"ssl.keystore.type=PKCS12", "ssl.keystore.location=" + filepath.Join(s.dir, "keystore.p12"), "ssl.keystore.password=" + storePassword,
-		"ssl.truststore.type=PKCS12", "ssl.truststore.location=" + filepath.Join(s.dir, "truststore.p12"), "ssl.truststore.password=" + storePassword}
+	return []string{"authorizer.class.name=" + authorizer, "super.users=User:ANONYMOUS"}
+}
+
+// authorizerOverrides returns the flags that `migrate check` asks for on a host whose own server applies no authorizer.
+func (c *cluster) authorizerOverrides(h *reference.Host) (flags []string) {
+	appliesAuthorizer := h.Config != "" && c.Release.AtLeast("0.9.0.1")
+	if !c.hasAuthorizer || appliesAuthorizer {
+		return nil
+	}
+	for _, setting := range authorizerSettings(c.Release) {
+		flags = append(flags, "--override", setting)
+	}
+	return flags
 }
 
 // seedSecurity creates a quota and the user alice, who may use only the topic "secured".
