@@ -39,7 +39,7 @@ func (s *scenario) returnToKafka() {
 	s.awaitOutput(commands[0], "ready to pause")
 	s.changeMetadata()
 	s.fill(client, "compacted", "late", 20)
-	s.fill(client, "expiring", "late", 40)
+	s.fill(client, "expiring", "late", 60) // these alone are far above retention.bytes, in every message format
 	start := s.awaitDeletion(client, "expiring")
 	var open *kgo.Client
 	if s.hasTransactions() {
