@@ -61,6 +61,7 @@ func TestKafkaWorksWithEveryExportedValue(t *testing.T) {
 			v.declare("first", v.spread(1), object{})
 			v.StartKafka(v.Brokers...)
 			v.awaitInSync()
+			v.awaitLeaders() // the znode names a leader before that broker has created its log
 			v.must(os.WriteFile(filepath.Join(v.Dir, "secret"), []byte(rand.Text()), 0o600))
 
 			v.round("displayed", v.setTopicValues, v.setGroupValues, v.setQuotas, v.brokerValues("displayed", v.displayedForBrokers))
