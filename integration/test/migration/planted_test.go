@@ -48,7 +48,6 @@ func (s *scenario) expectDifferences(want []string, flags ...string) (report com
 func plantDifferences(t *testing.T, release reference.Release) {
 	c := newCluster(t, reference.Layout{Release: release, Brokers: 1, Chroot: "/kafka"}, false,
 		append(authorizerSettings(release), "delete.topic.enable=true")...)
-	c.hasAuthorizer = true
 	s := &scenario{binary: harness.Binary(t, false), began: time.Now(), clients: &clients{cluster: c}}
 	s.declareHistory()
 	s.declare("altered", s.spread(1), object{})

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -90,11 +91,16 @@ func authorizerSettings(release reference.Release) []string {
 
 // authorizerOverrides returns the flags that `migrate check` asks for on a host whose own server applies no authorizer.
 func (c *cluster) authorizerOverrides(h *reference.Host) (flags []string) {
-	appliesAuthorizer := h.Config != "" && c.Release.AtLeast("0.9.0.1")
-	if !c.hasAuthorizer || appliesAuthorizer {
+	if appliesItsOwn := h.Config != "" && c.Release.AtLeast("0.9.0.1"); appliesItsOwn {
 		return nil
 	}
-	for _, setting := range authorizerSettings(c.Release) {
+	properties, err := os.ReadFile(c.Brokers[0].Config)
+	c.must(err)
+	settings := authorizerSettings(c.Release)
+	if !strings.Contains(string(properties), settings[0]) {
+		return nil
+	}
+	for _, setting := range settings {
 		flags = append(flags, "--override", setting)
 	}
 	return flags

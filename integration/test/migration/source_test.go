@@ -39,13 +39,11 @@ type cluster struct {
 	security   *security // nil without TLS and SASL
 	topics     map[string][][]int
 	switchPort int
-
-	hasAuthorizer bool // the brokers' files have authorizerSettings
 }
 
 // newCluster starts ZooKeeper. Topics that are declared before startKafka get high leader epochs.
 func newCluster(t *testing.T, layout reference.Layout, secure bool, properties ...string) *cluster {
-	c := &cluster{t: t, topics: map[string][][]int{}, switchPort: testtool.FreePort(t), hasAuthorizer: secure}
+	c := &cluster{t: t, topics: map[string][][]int{}, switchPort: testtool.FreePort(t)}
 	if layout.Dir == "" {
 		layout.Dir = testtool.Folder(t)
 	}
