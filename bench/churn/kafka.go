@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,7 +30,7 @@ func (j *job) withClient(ctx context.Context, use func(context.Context, *kgo.Cli
 }
 
 // connection opens a fetch session and abandons it. This is cheap enough to fill each broker's client
-// history (4,000 entries) and fetch session cache (1,000) within ten minutes.
+// history (4,000 entries), fetch session cache (1,000) and record of topic use (16 MiB) within ten minutes.
 func (j *job) connection(context.Context) error {
 	conn, err := j.dial(j.cluster.Brokers[j.n%launch.Nodes])
 	if err != nil {
@@ -37,7 +38,9 @@ func (j *job) connection(context.Context) error {
 	}
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.SessionEpoch = 7, -1, 0
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: eventsTopic, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	for _, topic := range append(idleTopics(), eventsTopic) {
+		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}})
+	}
 	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(j.name)).AppendRequest(nil, req, 1)); err != nil {
 		return err
 	}
@@ -126,4 +129,21 @@ func (j *job) topic(ctx context.Context) error {
 		res, err := j.admin.DeleteTopic(ctx, j.name)
 		return errors.Join(err, res.Err)
 	}))
+}
+
+// quota sets a client ID's quota and removes it. These changes fill the history of changes (about 10,000 entries)
+// within ten minutes. The IDs repeat, because each leaves an empty znode in /config/clients.
+func (j *job) quota(ctx context.Context) error {
+	clientID := fmt.Sprint("limited-", j.n%200)
+	alter := func(op kadm.AlterClientQuotaOp) error {
+		op.Key = "producer_byte_rate"
+		results, err := j.admin.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{
+			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: &clientID}}, Ops: []kadm.AlterClientQuotaOp{op}}})
+		for _, result := range results {
+			err = errors.Join(err, result.Err)
+		}
+		return err
+	}
+	err := alter(kadm.AlterClientQuotaOp{Value: 1 << 20})
+	return errors.Join(err, cleanUp(ctx, nil, func() error { return alter(kadm.AlterClientQuotaOp{Remove: true}) }))
 }

@@ -43,6 +43,17 @@ var kinds = []struct {
 	{"share-group", 2 * time.Second, (*job).shareGroup},
 	{"zookeeper-group", 2 * time.Second, (*job).zooKeeperGroup},
 	{"topic", 4 * time.Second, (*job).topic},
+	{"quota", 80 * time.Millisecond, (*job).quota},
+}
+
+// idleTopics returns the topics that are only fetched. A broker records each client's use of each topic, and evicts
+// a quarter of that record when it is full. With this many topics it does so about six times in ten minutes, so the
+// median of the heap does not depend on the phase.
+func idleTopics() (names []string) {
+	for i := range 20 {
+		names = append(names, fmt.Sprint("idle-", i))
+	}
+	return names
 }
 
 // count holds the outcomes of one kind's jobs.
@@ -68,6 +79,11 @@ func newLoad(ctx context.Context, c *launch.Cluster) (*load, error) {
 	for topic, policy := range map[string]string{steadyTopic: "delete", eventsTopic: "delete", compactedTopic: "compact"} {
 		if err == nil {
 			_, err = l.admin.CreateTopic(ctx, partitions, launch.Nodes, map[string]*string{"cleanup.policy": &policy}, topic)
+		}
+	}
+	for _, topic := range idleTopics() {
+		if err == nil {
+			_, err = l.admin.CreateTopic(ctx, 1, 1, nil, topic)
 		}
 	}
 	if err != nil {
