@@ -18,6 +18,7 @@ java8_package=openjdk=8
 old_python_package=python=3.11 # the last that imports kafka-python 1.4
 seaweedfs_package=seaweedfs=4.18
 librdkafka_package=@confluentinc/kafka-javascript@1.11.1 # has the source of librdkafka 2.16.0, with its tests
+librdkafka_cxxflags=-Wno-template-body # GCC 16 otherwise rejects RapidJSON 1.1.0, and the tests that need it are skipped
 
 say() { printf 'tools: %s\n' "$*"; }
 die() { printf 'tools: %s\n' "$*" >&2; exit 1; }
@@ -134,7 +135,7 @@ get_librdkafka() {
 	cd "$dir/librdkafka"
 	tar -xzf "$(npm pack --silent "$librdkafka_package")" --strip-components=3 package/deps/librdkafka
 	rm -- *.tgz
-	{ ./configure --disable-gssapi && make -j"$(nproc)" libs && make -C tests build; } >build.log 2>&1 || die "librdkafka does not build: see $PWD/build.log"
+	{ CXXFLAGS=$librdkafka_cxxflags ./configure --disable-gssapi && make -j"$(nproc)" libs && make -C tests build; } >build.log 2>&1 || die "librdkafka does not build: see $PWD/build.log"
 }
 
 get_staticcheck() {
@@ -250,7 +251,7 @@ for step in "$@"; do
 	pykafka | kazoo-tests) once "$step" "$root/tools/$step.txt" -- get_venv "$step" "$root/tools/$step.txt" ;;
 	sarama) once sarama "$root"/tools/sarama/* -- get_sarama ;;
 	node) once node "$root/tools/node/package.json" -- get_node ;;
-	librdkafka) once librdkafka <(printf '%s' "$librdkafka_package") -- get_librdkafka ;;
+	librdkafka) once librdkafka <(echo "$librdkafka_package $librdkafka_cxxflags") -- get_librdkafka ;;
 	staticcheck) once staticcheck <(echo "$staticcheck_version"; go version) -- get_staticcheck ;;
 	govulncheck) once govulncheck <(printf '%s' "$govulncheck_version") -- get_govulncheck ;;
 	gotestsum) once gotestsum <(printf '%s' "$gotestsum_version") -- get_gotestsum ;;
